@@ -1,6 +1,7 @@
 //! What operators may ask for. Refused, or taken as an operation; nothing waits here.
 
 use super::refuse::{self, Case};
+use super::successor;
 use crate::engine::endpoint::refuse as others;
 use crate::engine::operation::{self, Asked};
 use crate::engine::plan::{facts_of, quorum_effects, taken_nodes, wire_stage};
@@ -37,16 +38,20 @@ pub fn plan(
     shared: &Arc<Shared>,
     request: &RemovalRequest,
 ) -> Result<PlanRemovalResponse, Problem> {
-    let considered = match consider(shared, request) {
-        Ok(considered) => considered,
-        Err(problem) => {
-            return Ok(PlanRemovalResponse {
-                node: request.node.clone(),
-                refusals: vec![problem],
-                ..PlanRemovalResponse::default()
-            });
-        }
-    };
+    Ok(
+        planned(shared, request).unwrap_or_else(|problem| PlanRemovalResponse {
+            node: request.node.clone(),
+            refusals: vec![problem],
+            ..PlanRemovalResponse::default()
+        }),
+    )
+}
+
+fn planned(shared: &Arc<Shared>, request: &RemovalRequest) -> Result<PlanRemovalResponse, Problem> {
+    if let Some(awaited) = successor::awaited(shared, request)? {
+        return Ok(awaited.plan(request));
+    }
+    let considered = consider(shared, request)?;
     let mut answer = PlanRemovalResponse {
         cluster: considered.wish.name.clone(),
         node: request.node.clone(),
@@ -78,6 +83,9 @@ pub async fn begin(
     caller: &str,
     request: &RemovalRequest,
 ) -> Result<ApplyResponse, Problem> {
+    if let Some(awaited) = successor::awaited(shared, request)? {
+        return awaited.begin(shared, caller).await;
+    }
     let considered = consider(shared, request)?;
     if !considered.refusals.is_empty() {
         return Err(apply::first_of(considered.refusals));
@@ -93,7 +101,7 @@ pub async fn begin(
     }
     let kind = match considered.leaving.successor {
         None => "node-remove",
-        Some(_) => "node-replace",
+        Some(_) => successor::KIND,
     };
     let asked = Asked { caller, kind };
     let known = Some(considered.entry.revision);

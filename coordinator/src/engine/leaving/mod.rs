@@ -1,12 +1,13 @@
 //! Nodes that leave, and those that take their places: `quorate node remove`, `quorate node replace`.
 //!
-//! - [`ask`]: what operators may ask for, and what is refused; [`refuse`]: why;
+//! - [`ask`]: what operators may ask for, and what is refused; [`refuse`]: why; [`successor`]: a replacement that is half done;
 //! - [`turn`]: the end, in one transaction, or the way back.
 //!
 //! The operator's word stands in the cluster's record until the node is gone; what is to be done next is the planner's.
 
 pub mod ask;
 mod refuse;
+mod successor;
 #[cfg(test)]
 mod tests;
 mod turn;

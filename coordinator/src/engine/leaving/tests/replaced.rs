@@ -110,6 +110,29 @@ async fn a_newcomer_joins_before_a_living_one_goes_and_after_a_dead_one() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replacement_that_failed_half_way_goes_on_by_the_same_command() {
+    let (world, _store, engine) = formed(&THREE).await;
+    power_off(&world, "n1").await;
+    let request = RemovalRequest {
+        dead: true,
+        ..replacement("n1", "n4", "10.0.0.4")
+    };
+    let operation = begin(&engine, request.clone()).await;
+    until("revoked", || world.state().revoked == ["n1"]).await;
+    world.enroll("n4", "n4");
+    world.state().nodes.get_mut("n4").expect("n4").unfit = true;
+    assert_eq!(end(&engine, &operation).await.state.word(), "failed");
+
+    world.state().nodes.get_mut("n4").expect("n4").unfit = false;
+    let operation = begin(&engine, request.clone()).await;
+    done(&engine, &operation).await;
+    assert_eq!(voters(&world), ["n2", "n3", "n4"]);
+    let again = engine.remove_node(WHO, request).await;
+    assert_eq!(again.expect_err("it is done").code, "not-found-node");
+    engine.stop();
+}
+
 /// The new one does not reach a peer that boots, and looks again: what was found on the old one is nothing to it.
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_was_unfit_is_replaced() {
