@@ -96,6 +96,10 @@ impl Has for NodeIntent {
     fn names(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.name.0.as_str())
     }
+
+    fn is_central(&self) -> bool {
+        self.member || self.balancer
+    }
 }
 
 impl Intent {
@@ -104,7 +108,7 @@ impl Intent {
     }
 
     pub fn members(&self) -> impl Iterator<Item = &NodeIntent> {
-        self.nodes.iter().filter(|node| node.member)
+        self.nodes.central().filter(|node| node.member)
     }
 
     pub fn is_leaving(&self, name: &NodeName) -> bool {

@@ -9,6 +9,11 @@ use std::sync::OnceLock;
 pub trait Has {
     /// Whom it is about: under each of these it is found.
     fn names(&self) -> impl Iterator<Item = &str>;
+
+    /// Whether it is one of the few that all others have to do with, as members and load balancers are among nodes.
+    fn is_central(&self) -> bool {
+        false
+    }
 }
 
 /// As a `Vec`, and found by name in the time of some comparisons.
@@ -17,6 +22,8 @@ pub struct Named<T> {
     list: Vec<T>,
     /// Hash of a name and place of the entry, sorted. Made when first asked for, and anew after a change.
     index: OnceLock<Vec<(u64, usize)>>,
+    /// Places of the central entries, likewise.
+    central: OnceLock<Vec<usize>>,
 }
 
 impl<T: Has> Named<T> {
@@ -32,6 +39,19 @@ impl<T: Has> Named<T> {
 
     pub fn first(&self, name: &str) -> Option<&T> {
         self.of(name).next()
+    }
+
+    /// In the order of the list, without going through it.
+    pub fn central(&self) -> impl Iterator<Item = &T> {
+        let places = self.central.get_or_init(|| {
+            let central = self
+                .list
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| it.is_central());
+            central.map(|(at, _)| at).collect()
+        });
+        places.iter().filter_map(|at| self.list.get(*at))
     }
 }
 
@@ -62,6 +82,7 @@ impl<T> Deref for Named<T> {
 impl<T> DerefMut for Named<T> {
     fn deref_mut(&mut self) -> &mut Vec<T> {
         self.index.take();
+        self.central.take();
         &mut self.list
     }
 }
@@ -71,6 +92,7 @@ impl<T> From<Vec<T>> for Named<T> {
         Named {
             list,
             index: OnceLock::new(),
+            central: OnceLock::new(),
         }
     }
 }

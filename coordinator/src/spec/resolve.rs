@@ -88,11 +88,15 @@ impl Has for SpecNode {
     fn names(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.config.name.as_str())
     }
+
+    fn is_central(&self) -> bool {
+        self.config.member || self.config.load_balancer
+    }
 }
 
 impl Spec {
     pub fn members(&self) -> impl Iterator<Item = &SpecNode> {
-        self.nodes.iter().filter(|node| node.config.member)
+        self.nodes.central().filter(|node| node.config.member)
     }
 
     pub fn node(&self, name: &str) -> Option<&SpecNode> {
