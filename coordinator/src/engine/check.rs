@@ -117,7 +117,7 @@ async fn ask_node(
 }
 
 fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLine>, Problem> {
-    let status = status::one(shared, record)?;
+    let status = status::one(shared, record, &super::wants::intent(record))?;
     let etcd = status.etcd.unwrap_or_default();
     let line = |finding| CheckLine {
         category: "cluster".into(),

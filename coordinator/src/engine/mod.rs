@@ -66,6 +66,7 @@ mod view;
 pub mod wants;
 mod watched;
 mod watching;
+mod wishes;
 
 #[cfg(test)]
 mod forged;

@@ -11,6 +11,7 @@ use super::storage::Sayings;
 use super::wants::Needs;
 use super::watched::Watched;
 use super::watching::Moves;
+use super::wishes::{Wish, Wishes};
 use crate::meters::METERS;
 use crate::store::{Entry, Key, Kind, Prefix, Store, StoreError};
 use quorate_planner::facts::Facts;
@@ -58,6 +59,7 @@ pub struct Shared {
     pub moves: Moves,
     asks: Mutex<BTreeMap<String, Ask>>,
     homes: Mutex<Directory>,
+    wishes: Wishes,
     pub lives: Lives,
     pub storage: Sayings,
     pub snapshots: Failures,
@@ -106,6 +108,7 @@ impl Shared {
             moves: Moves::default(),
             asks: Mutex::default(),
             homes: Mutex::default(),
+            wishes: Wishes::default(),
             lives: Lives::default(),
             storage: Sayings::default(),
             snapshots: Failures::default(),
@@ -148,6 +151,11 @@ impl Shared {
 
     pub fn cluster(&self, name: &str) -> Result<Option<ClusterRecord>, Problem> {
         self.store.read(&Key::cluster(name)).map_err(stored)
+    }
+
+    /// For those who only read it, and often.
+    pub(super) fn wish(&self, name: &str) -> Result<Option<Wish>, Problem> {
+        self.wishes.get(&self.store, name).map_err(stored)
     }
 
     pub fn cluster_entry(&self, name: &str) -> Result<Option<Entry<ClusterRecord>>, Problem> {

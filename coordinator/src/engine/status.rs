@@ -12,7 +12,6 @@ use super::pace;
 use super::plan::facts_of;
 use super::records::ClusterRecord;
 use super::shared::Shared;
-use super::wants;
 use crate::authority::NodeRecord;
 use crate::pages;
 use crate::store::{Key, Kind, Prefix};
@@ -51,11 +50,11 @@ pub async fn status(shared: &Shared, request: &StatusRequest) -> Result<StatusRe
             tokio::task::yield_now().await;
         }
         // It may have been forgotten meanwhile.
-        let Some(record) = shared.cluster(&name)? else {
+        let Some(wish) = shared.wish(&name)? else {
             continue;
         };
-        let mut cluster = one(shared, &record)?;
-        let given: usize = match record.name == at {
+        let mut cluster = one(shared, &wish.record, &wish.intent)?;
+        let given: usize = match name == at {
             true => given.parse().unwrap_or_default(),
             false => 0,
         };
@@ -64,7 +63,7 @@ pub async fn status(shared: &Shared, request: &StatusRequest) -> Result<StatusRe
         cluster.nodes.truncate(room);
         answer.clusters.push(cluster);
         if more {
-            answer.next_page_token = pages::token(&record.name, &(given + room).to_string());
+            answer.next_page_token = pages::token(&name, &(given + room).to_string());
             break;
         }
         room -= answer.clusters.last().map_or(0, |it| it.nodes.len());
@@ -94,16 +93,19 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
     }
 }
 
-pub fn one(shared: &Shared, record: &ClusterRecord) -> Result<ClusterStatus, Problem> {
-    let intent = wants::intent(record);
+pub(super) fn one(
+    shared: &Shared,
+    record: &ClusterRecord,
+    intent: &Intent,
+) -> Result<ClusterStatus, Problem> {
     let now = Time(shared.now_ms());
     let mut agents = shared.agents_of(record);
-    pace::lose_silent(&mut agents, &intent, now);
-    let mut facts = facts_of(shared, record, &intent, &agents, now)?;
+    pace::lose_silent(&mut agents, intent, now);
+    let mut facts = facts_of(shared, record, intent, &agents, now)?;
     let operation = record.operation.as_ref().map(|id| shared.operation(id));
     let operation = operation.transpose()?.flatten();
     facts.troubles = operation.map(|it| it.troubles).unwrap_or_default().into();
-    let round = round::next(&facts, &intent, now);
+    let round = round::next(&facts, intent, now);
     let etcd = etcd(&facts, &agents);
     Ok(ClusterStatus {
         id: record.id.clone(),
@@ -111,15 +113,15 @@ pub fn one(shared: &Shared, record: &ClusterRecord) -> Result<ClusterStatus, Pro
         distribution: record.spec.cluster.distribution,
         version: record.spec.cluster.version.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
-        health: health(record, &intent, &facts, &round, &etcd).to_owned(),
+        health: health(record, intent, &facts, &round, &etcd).to_owned(),
         nodes: nodes::all(record, &facts, &round, &agents, now),
         etcd: Some(etcd),
         load_balancers: load_balancers(record, &agents, now),
         certificates: certificates(shared, &agents),
         operation: record.operation.clone().unwrap_or_default(),
         membership: membership_line(&facts, &round.membership, record.shutdown.is_some()),
-        waiting_on: waiting_on(&facts, &intent, &round, now),
-        orphans: super::orphans::shown(record, &facts, &intent, now),
+        waiting_on: waiting_on(&facts, intent, &round, now),
+        orphans: super::orphans::shown(record, &facts, intent, now),
         shutdown_unix: record
             .shutdown
             .as_ref()

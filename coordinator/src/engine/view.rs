@@ -5,7 +5,7 @@ use super::cluster::ClusterLoop;
 use super::observe::{self, Sources};
 use super::records::*;
 use super::shared::{Shared, stored};
-use super::{apply, pace, results, wants};
+use super::{apply, pace, results};
 use crate::store::{Entry, Held, Key, Kind, Revision};
 use quorate_planner::facts::{Facts, Running};
 use quorate_planner::intent::{Intent, NodeName};
@@ -55,18 +55,8 @@ impl Deref for View {
     }
 }
 
-/// The record as of this revision, and what it comes to.
-#[derive(Clone)]
-struct Wish {
-    stored: Revision,
-    record: Arc<ClusterRecord>,
-    intent: Arc<Intent>,
-}
-
 /// What is held between two looks.
 pub(super) struct Reader {
-    key: Key,
-    wish: Option<Wish>,
     operation: Option<Entry<OperationRecord>>,
     pub orders: Held<OrderRecord>,
     pub findings: Held<FindingsRecord>,
@@ -75,27 +65,10 @@ pub(super) struct Reader {
 impl Reader {
     pub fn new(cluster: &str) -> Self {
         Reader {
-            key: Key::cluster(cluster),
-            wish: None,
             operation: None,
             orders: Held::new(Kind::Order, &[cluster]),
             findings: Held::new(Kind::Finding, &[cluster]),
         }
-    }
-
-    fn wish(&mut self, shared: &Shared) -> Result<Option<Wish>, Problem> {
-        let newest = shared.store.revision_of(&self.key);
-        let held = self.wish.as_ref().map(|wish| wish.stored);
-        if newest.is_none() || newest != held {
-            let entry: Option<Entry<ClusterRecord>> =
-                shared.store.entry(&self.key).map_err(stored)?;
-            self.wish = entry.map(|entry| Wish {
-                stored: entry.revision,
-                intent: Arc::new(wants::intent(&entry.value)),
-                record: Arc::new(entry.value),
-            });
-        }
-        Ok(self.wish.clone())
     }
 
     fn operation(&mut self, shared: &Shared, id: &str) -> Result<Option<OperationRecord>, Problem> {
@@ -111,7 +84,7 @@ impl Reader {
 
 impl ClusterLoop {
     pub(super) fn durable(&mut self) -> Result<Option<Durable>, Problem> {
-        let Some(wish) = self.reader.wish(&self.shared)? else {
+        let Some(wish) = self.shared.wish(&self.cluster)? else {
             return Ok(None);
         };
         let operation = match &wish.record.operation {

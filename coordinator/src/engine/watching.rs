@@ -82,11 +82,11 @@ impl Moves {
         if let Some(look) = held.and_then(|(_, look)| look.upgrade()) {
             return Ok(Some(look));
         }
-        let Some(record) = shared.cluster(cluster)? else {
+        let Some(wish) = shared.wish(cluster)? else {
             looks.remove(cluster);
             return Ok(None);
         };
-        let mut rest = status::one(shared, &record)?;
+        let mut rest = status::one(shared, &wish.record, &wish.intent)?;
         let nodes = std::mem::take(&mut rest.nodes);
         let look = Arc::new(Look { rest, nodes });
         looks.insert(cluster.to_owned(), (count, Arc::downgrade(&look)));
