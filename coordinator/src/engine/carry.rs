@@ -1,33 +1,30 @@
 //! Carries out decisions: writes what is about to happen, then sends the orders.
 
-use super::cluster::{ClusterLoop, LoopEvent};
+use super::cluster::ClusterLoop;
 use super::lower::{self, Ground};
 use super::records::*;
 use super::shared::stored;
 use super::view::View;
 use super::wants;
 use crate::store::{Key, Revision, Transaction};
-use quorate_planner::facts::{Change, ChangeKind, Running};
+use quorate_planner::facts::{Change, ChangeKind};
 use quorate_planner::intent::NodeName;
 use quorate_planner::step::{Membership, MembershipStep, SideStep, StepKind};
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ExportJoinMaterial, Order, Problem};
+use quorate_proto::v1::{Order, Problem};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Orders that are written by one transaction: enough that a cluster of thousands costs a few writes; each is a megabyte or two at most,
 /// and its orders are on their way while the next is written.
-const ORDERS_TOGETHER: usize = 512;
-/// Nodes whose material is fetched, or whose ports are tried, at the same time: members do it, whose agents have more to do.
-pub(super) const SET_UP_AT_ONCE: usize = 16;
-/// Minting join material is a file read, or one API call.
-const EXPORT_SECONDS: u32 = 30;
+pub(super) const ORDERS_TOGETHER: usize = 512;
 
 pub(super) struct Carrier<'a> {
     pub state: &'a mut ClusterLoop,
     pub view: &'a View,
     /// Orders of this round that are yet to be written and sent.
     pub(super) orders: Vec<Arc<OrderRecord>>,
+    /// Nodes that are to be examined: members try the ports of many at one order.
+    newcomers: Vec<NodeName>,
 }
 
 impl<'a> Carrier<'a> {
@@ -36,11 +33,14 @@ impl<'a> Carrier<'a> {
             state,
             view,
             orders: Vec::new(),
+            newcomers: Vec::new(),
         }
     }
 
     /// What [`Carrier::side`] has collected.
     pub async fn send_all(&mut self) -> Result<(), Problem> {
+        let newcomers = std::mem::take(&mut self.newcomers);
+        self.examine(&newcomers);
         let orders = std::mem::take(&mut self.orders);
         for some in orders.chunks(ORDERS_TOGETHER) {
             let sent = self
@@ -173,8 +173,14 @@ impl<'a> Carrier<'a> {
 
     pub async fn side(&mut self, step: &SideStep) -> Result<bool, Problem> {
         match step {
-            SideStep::Prepare { node, from } => self.export(step, node, from, true),
-            SideStep::JoinWorker { node, via } => self.export(step, node, via, false),
+            SideStep::Prepare { from, .. } => {
+                self.export(step, from, true);
+                Ok(false)
+            }
+            SideStep::JoinWorker { via, .. } => {
+                self.export(step, via, false);
+                Ok(false)
+            }
             SideStep::CreateAuthority { node } => {
                 let mut record = ClusterRecord::clone(&self.view.record);
                 if record.founder.is_some() {
@@ -206,7 +212,10 @@ impl<'a> Carrier<'a> {
                     None => Ok(false),
                 }
             }
-            SideStep::Preflight { node } => self.examine(step, node),
+            SideStep::Preflight { node } => {
+                self.newcomers.push(node.clone());
+                Ok(false)
+            }
             SideStep::Install { .. }
             | SideStep::ConfigureBalancer { .. }
             | SideStep::Finish { .. }
@@ -251,39 +260,6 @@ impl<'a> Carrier<'a> {
         let (on, subject) = step.nodes();
         let action = self.ground(|ground| ground.side(step))?;
         Some(self.record(step.kind(), on, subject, action))
-    }
-
-    /// First the material from a member, in memory only; the order itself follows when it has come.
-    fn export(
-        &mut self,
-        step: &SideStep,
-        node: &NodeName,
-        from: &NodeName,
-        member: bool,
-    ) -> Result<bool, Problem> {
-        if self.state.setting_up.len() >= SET_UP_AT_ONCE {
-            return Ok(false); // the next one that has come makes room
-        }
-        let action = Action::ExportJoinMaterial(ExportJoinMaterial {
-            for_node: node.0.clone(),
-            member,
-        });
-        let order = self.ground(|ground| ground.order(&from.0, EXPORT_SECONDS, action));
-        self.state.setting_up.push(Running {
-            on: node.clone(),
-            kind: step.kind(),
-            subject: node.clone(),
-        });
-        let shared = self.state.shared.clone();
-        let inbox = self.state.inbox.clone();
-        let (step, from) = (step.clone(), from.0.clone());
-        let tasks = shared.clone();
-        tasks.spawn(async move {
-            let patience = Duration::from_secs(u64::from(EXPORT_SECONDS) + 5);
-            let result = shared.ask(&from, order, patience).await;
-            let _ = inbox.send(LoopEvent::Exported(step, result)).await;
-        });
-        Ok(false)
     }
 
     pub fn record(

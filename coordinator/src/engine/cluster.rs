@@ -5,6 +5,7 @@ use super::observe::Ended;
 use super::panics;
 use super::patience::Patience;
 use super::purge::Refused;
+use super::set_up::{ASKED_AT_ONCE, SetUp};
 use super::settle::{Came, RESULTS_TOGETHER};
 use super::shared::Shared;
 use super::told::Told;
@@ -14,14 +15,13 @@ use crate::meters::METERS;
 use quorate_planner::dead;
 use quorate_planner::facts::{Running, Trouble};
 use quorate_planner::intent::NodeName;
-use quorate_planner::step::SideStep;
 use quorate_planner::time::Time;
 use quorate_proto::limits::{REPORT_AT_REST_MS, REPORT_AT_WORK_MS};
-use quorate_proto::v1::{OrderDone, OrderProgress, Pace, Problem};
+use quorate_proto::v1::{OrderDone, OrderProgress, Pace};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use tokio::time::error::Elapsed;
 
@@ -48,9 +48,9 @@ pub enum LoopEvent {
     Connected(String),
     Progress(String, OrderProgress),
     /// With the time when it came, in Unix milliseconds.
-    Done(String, OrderDone, u64),
-    /// What a step needs of other nodes came, or did not.
-    Exported(SideStep, Result<OrderDone, Problem>),
+    Done(String, Box<OrderDone>, u64),
+    /// What steps need of other nodes came, or did not.
+    SetUp(Vec<SetUp>),
 }
 
 impl LoopEvent {
@@ -61,7 +61,7 @@ impl LoopEvent {
             | LoopEvent::Same
             | LoopEvent::Progress(..)
             | LoopEvent::Connected(_) => true,
-            LoopEvent::Done(..) | LoopEvent::Exported(..) => false,
+            LoopEvent::Done(..) | LoopEvent::SetUp(..) => false,
         }
     }
 
@@ -71,7 +71,7 @@ impl LoopEvent {
             LoopEvent::Wake
             | LoopEvent::Same
             | LoopEvent::Progress(..)
-            | LoopEvent::Exported(..)
+            | LoopEvent::SetUp(..)
             | LoopEvent::Done(..) => false,
         }
     }
@@ -97,7 +97,9 @@ pub struct ClusterLoop {
     /// Results that are yet to be written.
     pub(super) came: Vec<Came>,
     /// Material that has come, and orders that are yet to begin with it.
-    pub(super) exported: Vec<(SideStep, Result<OrderDone, Problem>)>,
+    pub(super) given: Vec<SetUp>,
+    /// Turns to ask members for it.
+    pub(super) asking: Arc<Semaphore>,
     pub(super) inbox: mpsc::Sender<LoopEvent>,
     pub(super) told: Told,
     pub(super) paced: BTreeMap<String, Pace>,
@@ -160,7 +162,8 @@ impl ClusterLoop {
             troubles: Vec::new(),
             setting_up: Vec::new(),
             came: Vec::new(),
-            exported: Vec::new(),
+            given: Vec::new(),
+            asking: Arc::new(Semaphore::new(ASKED_AT_ONCE as usize)),
             inbox,
             told: Told::default(),
             paced: BTreeMap::new(),
@@ -275,7 +278,7 @@ impl ClusterLoop {
         if let Err(problem) = self.finish_all().await {
             tracing::error!(cluster = %self.cluster, "results were not written: {problem}");
         }
-        if let Err(problem) = self.begin_exported().await {
+        if let Err(problem) = self.begin_set_up().await {
             tracing::error!(cluster = %self.cluster, "joins did not begin: {problem}");
         }
     }
@@ -300,11 +303,15 @@ impl ClusterLoop {
                 noted.and(self.tell_progress(&node, progress))
             }
             LoopEvent::Done(node, done, at_ms) => {
-                self.came.push(Came { node, done, at_ms });
+                self.came.push(Came {
+                    node,
+                    done: *done,
+                    at_ms,
+                });
                 Ok(())
             }
-            LoopEvent::Exported(step, result) => {
-                self.exported.push((step, result));
+            LoopEvent::SetUp(steps) => {
+                self.given.extend(steps);
                 Ok(())
             }
         };

@@ -8,6 +8,7 @@
 //!
 //! - [`observe`]: reports to facts; [`lower`]: steps to orders: the two places where wire and planner types meet.
 //! - [`cluster`]: the loop; [`rounds`]: what it does again and again; [`panics`]: what it outlives; [`view`]: what it looks at; [`pace`]: how often nodes report; [`carry`]: begins steps; [`settle`]: takes results; [`results`]: what failed or is lost; [`patience`]: operations that fail; [`cancel`]: or that an operator cancels; [`telling`]: tells watchers.
+//! - [`set_up`]: steps that need something of members first; [`wishes`]: records, decoded once.
 //! - [`newcomer`]: what others see of one, [`reach`]: the ports that nodes need of each other, [`images`]: which no artifact holds.
 //! - [`balancer`]: a load balancer's configuration; [`endpoint`]: the endpoint's moves and the certificates; [`leaving`]: nodes that go; [`recovery`]: a quorum that is lost;
 //!   [`shutdown`]: a cluster that stands still; [`drill`]: parts that go down for a while, to see what comes of it; [`storage`]: who is asked before a node is taken down;
@@ -53,6 +54,7 @@ mod recovery;
 mod results;
 mod rounds;
 mod router;
+mod set_up;
 mod settle;
 pub mod shared;
 mod shutdown;

@@ -2,82 +2,60 @@
 //! not get through to. Looked for ahead of its preflight, which tells it with all the rest.
 
 use super::agents::AgentState;
-use super::carry::{Carrier, SET_UP_AT_ONCE};
-use super::cluster::LoopEvent;
+use super::carry::Carrier;
 use super::reach::{self, Peer};
+use super::set_up::{ANSWER_MARGIN, ASKED_AT_ONCE, Given};
 use super::shared::Shared;
-use super::view::View;
-use quorate_planner::facts::Running;
-use quorate_planner::intent::NodeName;
+use quorate_planner::intent::{NodeIntent, NodeName};
 use quorate_planner::side;
 use quorate_planner::step::SideStep;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{
-    Finding, HostFacts, Order, OrderDone, OrderResult, OrderStatus, Problem, Severity, TryPorts,
-};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use quorate_proto::v1::{Finding, HostFacts, NodeConfig, Order, Problem, Severity, TryPorts};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// An agent waits three seconds for a port that does not answer, and tries all of a node's at once.
-const TRY_SECONDS: u32 = 15;
-/// Beyond that: the way there and back.
-const ANSWER_MARGIN: Duration = Duration::from_secs(5);
+/// Newcomers whose ports one order tries: workers have one each, and members, which are few, four.
+const TRIED_TOGETHER: usize = 128;
+/// An agent tries 32 ports at a time, and waits three seconds for one that does not answer.
+const TRY_SECONDS: u32 = 20;
+/// Two such orders at a time: an agent runs four short ones, and membership changes are among them.
+const TRY_TURNS: u32 = ASKED_AT_ONCE / 2;
 /// What a machine has before its first boot has given it an identity.
 const NO_MACHINE_ID: [&str; 2] = ["", "uninitialized"];
 
-impl Carrier<'_> {
-    /// Members try the newcomer's ports first, if there are any members.
-    pub(super) fn examine(&mut self, step: &SideStep, node: &NodeName) -> Result<bool, Problem> {
-        let asks = self.asks(node);
-        if asks.is_empty() {
-            let order = self.order(step).map(|mut record| {
-                tell(&mut record.order, self.view, node, Vec::new());
-                Arc::new(record)
-            });
-            self.orders.extend(order);
-            return Ok(false);
+impl<'a> Carrier<'a> {
+    /// Members try the newcomers' ports first, if there are any members.
+    pub(super) fn examine(&mut self, newcomers: &[NodeName]) {
+        let twins = Twins::among(&self.view.agents);
+        let step = |node: &NodeName| SideStep::Preflight { node: node.clone() };
+        for nodes in newcomers.chunks(TRIED_TOGETHER) {
+            let asks = self.asks(nodes);
+            if !asks.is_empty() {
+                let tried = try_all(Arc::clone(&self.state.shared), asks, nodes.to_vec());
+                self.state
+                    .set_up(nodes.iter().map(step).collect(), TRY_TURNS, tried);
+                continue;
+            }
+            for node in nodes {
+                if let Some(mut record) = self.order(&step(node)) {
+                    twins.tell(&mut record.order, node, Vec::new());
+                    self.orders.push(Arc::new(record));
+                }
+            }
         }
-        if self.state.setting_up.len() >= SET_UP_AT_ONCE {
-            return Ok(false); // the next one that has come makes room
-        }
-        self.state.setting_up.push(Running {
-            on: node.clone(),
-            kind: step.kind(),
-            subject: node.clone(),
-        });
-        let shared = Arc::clone(&self.state.shared);
-        let inbox = self.state.inbox.clone();
-        let step = step.clone();
-        self.state.shared.spawn(async move {
-            let result = OrderResult {
-                status: OrderStatus::Succeeded as i32,
-                findings: try_all(&shared, asks).await,
-                ..OrderResult::default()
-            };
-            let done = OrderDone {
-                result: Some(result),
-                ..OrderDone::default()
-            };
-            let _ = inbox.send(LoopEvent::Exported(step, Ok(done))).await;
-        });
-        Ok(false)
     }
 
-    /// Which members are to try which of its ports.
-    fn asks(&self, node: &NodeName) -> Vec<(String, Order)> {
-        let (spec, view) = (&self.view.record.spec, self.view);
-        let serves = |name: &NodeName| {
-            let member = view.intent.node(name).filter(|it| it.member);
-            let joined = member.is_some_and(|it| side::joined(&view.facts, it));
-            joined && view.facts.node(name).connected && !view.intent.is_leaving(name)
-        };
-        let others = spec.members().map(|member| &member.config);
-        let callers = others.filter(|it| it.name != node.0 && serves(&NodeName(it.name.clone())));
-        let ask = callers.filter_map(|caller| {
-            let mut ports = reach::ports(spec, caller, |_| Peer::There);
-            ports.retain(|port| port.node == node.0);
+    /// Which members are to try which of their ports.
+    fn asks(&self, nodes: &[NodeName]) -> Vec<(String, Order)> {
+        let spec = &self.view.record.spec;
+        let asks = self.callers().filter_map(|caller| {
+            let ports: Vec<_> = nodes
+                .iter()
+                .filter_map(|node| spec.node(&node.0))
+                .flat_map(|to| reach::ports_of(spec, caller, &to.config, Peer::There))
+                .collect();
             if ports.is_empty() {
                 return None;
             }
@@ -85,88 +63,144 @@ impl Carrier<'_> {
             let order = self.ground(|ground| ground.order(&caller.name, TRY_SECONDS, action));
             Some((caller.name.clone(), order))
         });
-        ask.collect()
+        asks.collect()
+    }
+
+    fn callers(&self) -> impl Iterator<Item = &'a NodeConfig> {
+        let view = self.view;
+        let serves = |it: &&NodeIntent| {
+            side::joined(&view.facts, it)
+                && view.facts.node(&it.name).connected
+                && !view.intent.is_leaving(&it.name)
+        };
+        let members = view.intent.members().filter(serves);
+        members.filter_map(|it| Some(&view.record.spec.node(&it.name.0)?.config))
     }
 }
 
-/// An agent that does not answer, or is too old to know the order, has nothing to say of the newcomer.
-async fn try_all(shared: &Arc<Shared>, asks: Vec<(String, Order)>) -> Vec<Finding> {
+/// For each of the nodes. An agent that does not answer, or is too old to know the order, has nothing to say of them.
+async fn try_all(
+    shared: Arc<Shared>,
+    asks: Vec<(String, Order)>,
+    nodes: Vec<NodeName>,
+) -> Vec<Result<Given, Problem>> {
     let patience = Duration::from_secs(TRY_SECONDS.into()) + ANSWER_MARGIN;
     let mut tries = JoinSet::new();
     for (member, order) in asks {
-        let shared = Arc::clone(shared);
+        let shared = Arc::clone(&shared);
         tries.spawn(async move {
             let done = shared.ask(&member, order, patience).await;
             let result = done.ok().and_then(|done| done.result);
-            seen_from(&member, result.unwrap_or_default().findings)
+            let mut findings = result.unwrap_or_default().findings;
+            findings.retain(|it| it.severity() == Severity::Fatal);
+            (member, findings)
         });
     }
-    let mut found: Vec<Finding> = tries.join_all().await.into_iter().flatten().collect();
-    found.sort_by(|one, other| one.name.cmp(&other.name));
-    found
-}
-
-/// Only what is wrong, and as the newcomer's own.
-fn seen_from(member: &str, findings: Vec<Finding>) -> Vec<Finding> {
-    let wrong = findings
-        .into_iter()
-        .filter(|it| it.severity() == Severity::Fatal);
-    wrong
-        .map(|finding| {
-            let port = finding.name.rsplit('-').next().unwrap_or_default();
-            let mut problem = finding.problem.unwrap_or_default();
-            problem.what = format!("from {member}, {}", problem.what);
-            problem.next = format!("let {member} in on TCP port {port} of this node");
-            Finding {
-                name: format!("ReachedFrom-{member}-{port}"),
-                severity: finding.severity,
-                problem: Some(problem),
-            }
+    let wrong: BTreeMap<String, Vec<Finding>> = tries.join_all().await.into_iter().collect();
+    let given = |node: &NodeName| {
+        let seen = wrong
+            .iter()
+            .flat_map(|(member, findings)| seen_from(member, &node.0, findings));
+        Ok(Given {
+            findings: seen.collect(),
+            ..Given::default()
         })
-        .collect()
+    };
+    nodes.iter().map(given).collect()
 }
 
-/// Puts into an order what the node that it examines cannot see.
-pub(super) fn tell(order: &mut Order, view: &View, node: &NodeName, seen: Vec<Finding>) {
-    if let Some(Action::Preflight(preflight)) = &mut order.action {
-        preflight.told = twins(&view.agents, &node.0);
-        preflight.told.extend(seen);
+/// Those that are about this newcomer, as its own. Agents call them `Reach-NODE-PORT`.
+fn seen_from(member: &str, node: &str, findings: &[Finding]) -> Vec<Finding> {
+    let own = |finding: &Finding| {
+        let about = finding.name.strip_prefix("Reach-")?.rsplit_once('-');
+        let (_, port) = about.filter(|(of, _)| *of == node)?;
+        let mut problem = finding.problem.clone().unwrap_or_default();
+        problem.what = format!("from {member}, {}", problem.what);
+        problem.next = format!("let {member} in on TCP port {port} of this node");
+        Some(fatal(&format!("ReachedFrom-{member}-{port}"), problem))
+    };
+    findings.iter().filter_map(own).collect()
+}
+
+/// Finds machines of the file that have another one's identity.
+pub(super) struct Twins<'a> {
+    agents: &'a BTreeMap<String, AgentState>,
+    /// Who has each. Made when first asked for: most rounds examine nobody.
+    bearers: OnceLock<HashMap<Identity<'a>, Vec<&'a str>>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Identity<'a> {
+    MachineId(&'a str),
+    Hostname(&'a str),
+}
+
+impl<'a> Twins<'a> {
+    pub fn among(agents: &'a BTreeMap<String, AgentState>) -> Self {
+        Twins {
+            agents,
+            bearers: OnceLock::new(),
+        }
+    }
+
+    /// Puts into an order what the node that it examines cannot see.
+    pub fn tell(&self, order: &mut Order, node: &NodeName, seen: Vec<Finding>) {
+        if let Some(Action::Preflight(preflight)) = &mut order.action {
+            preflight.told = self.of(&node.0);
+            preflight.told.extend(seen);
+        }
+    }
+
+    fn of(&self, node: &str) -> Vec<Finding> {
+        let bearers = self.bearers.get_or_init(|| {
+            let mut bearers: HashMap<_, Vec<&str>> = HashMap::new();
+            for (name, agent) in self.agents {
+                for identity in Identity::all(agent) {
+                    bearers.entry(identity).or_default().push(name);
+                }
+            }
+            bearers
+        });
+        let own = self.agents.get(node).into_iter().flat_map(Identity::all);
+        let shared = own.filter_map(|identity| {
+            let other = bearers.get(&identity)?.iter().find(|it| **it != node)?;
+            Some(identity.twice(node, other))
+        });
+        shared.collect()
     }
 }
 
-/// Machines of the file with this one's identity.
-fn twins(agents: &BTreeMap<String, AgentState>, node: &str) -> Vec<Finding> {
-    let Some(own) = agents.get(node).and_then(host) else {
-        return Vec::new();
-    };
-    let twin = |same: fn(&HostFacts, &HostFacts) -> bool| {
-        let mut others = agents.iter().filter(|(name, _)| *name != node);
-        let twin = others.find(|(_, agent)| host(agent).is_some_and(|host| same(host, own)));
-        twin.map(|(name, _)| name)
-    };
-    let mut found = Vec::new();
-    let has_id = !NO_MACHINE_ID.contains(&own.machine_id.as_str());
-    if let Some(other) = twin(|one, other| one.machine_id == other.machine_id).filter(|_| has_id) {
-        let what = format!(
-            "{node} and {other} have the same machine id, {}",
-            own.machine_id
-        );
-        let problem = Problem::new("machine-id-twice", what)
-            .at("/etc/machine-id")
-            .because("they were copied from one disk; DHCP may give both the same address, and pod networks take them for one")
-            .next(format!("on {node}: rm /etc/machine-id; systemd-machine-id-setup; reboot"));
-        found.push(fatal("UniqueMachineId", problem));
+impl<'a> Identity<'a> {
+    fn all(agent: &'a AgentState) -> impl Iterator<Item = Self> {
+        let id = host(agent).map(|it| it.machine_id.as_str());
+        let id = id.filter(|it| !NO_MACHINE_ID.contains(it));
+        let name = host(agent).map(|it| it.hostname.as_str());
+        let name = name.filter(|it| !it.is_empty());
+        [id.map(Self::MachineId), name.map(Self::Hostname)]
+            .into_iter()
+            .flatten()
     }
-    let has_name = !own.hostname.is_empty();
-    if let Some(other) = twin(|one, other| one.hostname == other.hostname).filter(|_| has_name) {
-        let what = format!("{node} and {other} both call themselves {}", own.hostname);
-        let problem = Problem::new("hostname-twice", what)
-            .at("/etc/hostname")
-            .because("they were copied from one disk; Kubernetes wants a name of its own for each machine")
-            .next(format!("on {node}: hostnamectl hostname {node}"));
-        found.push(fatal("UniqueHostname", problem));
+
+    fn twice(&self, node: &str, other: &str) -> Finding {
+        match self {
+            Identity::MachineId(id) => {
+                let what = format!("{node} and {other} have the same machine id, {id}");
+                let problem = Problem::new("machine-id-twice", what)
+                    .at("/etc/machine-id")
+                    .because("they were copied from one disk; DHCP may give both the same address, and pod networks take them for one")
+                    .next(format!("on {node}: rm /etc/machine-id; systemd-machine-id-setup; reboot"));
+                fatal("UniqueMachineId", problem)
+            }
+            Identity::Hostname(name) => {
+                let what = format!("{node} and {other} both call themselves {name}");
+                let problem = Problem::new("hostname-twice", what)
+                    .at("/etc/hostname")
+                    .because("they were copied from one disk; Kubernetes wants a name of its own for each machine")
+                    .next(format!("on {node}: hostnamectl hostname {node}"));
+                fatal("UniqueHostname", problem)
+            }
+        }
     }
-    found
 }
 
 fn host(agent: &AgentState) -> Option<&HostFacts> {
@@ -220,26 +254,26 @@ mod tests {
                 ("n2".to_owned(), agent(other.0, other.1)),
                 ("n3".to_owned(), AgentState::default()),
             ]);
-            let found = twins(&agents, "n1");
+            let found = Twins::among(&agents).of("n1");
             let names: Vec<&str> = found.iter().map(|finding| &*finding.name).collect();
             assert_eq!(names, expected, "{own:?} {other:?}");
-            assert_eq!(twins(&agents, "n3"), []);
+            assert_eq!(Twins::among(&agents).of("n3"), []);
             agents.remove("n2");
-            assert_eq!(twins(&agents, "n1"), []);
+            assert_eq!(Twins::among(&agents).of("n1"), []);
         }
     }
 
     #[test]
     fn what_a_member_finds_is_told_as_the_newcomers() {
-        let finding = |severity: Severity| Finding {
-            name: "Reach-n-4-2380".to_owned(),
-            severity: severity as i32,
+        let finding = |node: &str| Finding {
+            name: format!("Reach-{node}-2380"),
+            severity: Severity::Fatal as i32,
             problem: Some(Problem::new(
                 "peer-unreachable",
                 "10.0.0.4:2380 is not reachable",
             )),
         };
-        let seen = seen_from("n1", vec![finding(Severity::Ok), finding(Severity::Fatal)]);
+        let seen = seen_from("n1", "n-4", &["n", "n-4", "n-4-1"].map(finding));
         assert_eq!(seen.len(), 1);
         assert_eq!(seen[0].name, "ReachedFrom-n1-2380");
         let problem = seen[0].problem.clone().unwrap_or_default();

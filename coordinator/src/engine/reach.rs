@@ -24,26 +24,35 @@ pub enum Peer {
 type Purpose<'a> = (&'a str, bool);
 
 pub fn ports(spec: &Spec, from: &NodeConfig, peer: impl Fn(&str) -> Peer) -> Vec<PeerPort> {
-    let mut found = Vec::new();
-    let nodes = spec.nodes.iter().map(|node| &node.config);
-    for to in nodes.filter(|to| to.name != from.name) {
-        let ports = between(spec, from, to);
-        if ports.is_empty() {
-            continue;
-        }
-        let peer = peer(&to.name);
-        let ports = ports.into_iter();
-        found.extend(ports.map(|(port, (purpose, listens))| PeerPort {
+    // Workers call no other workers, of which there may be thousands.
+    let others: Vec<_> = match from.member || from.load_balancer {
+        true => spec.nodes.iter().collect(),
+        false => spec.nodes.central().collect(),
+    };
+    let mut found: Vec<PeerPort> = others
+        .into_iter()
+        .flat_map(|to| ports_of(spec, from, &to.config, peer(&to.config.name)))
+        .collect();
+    found.extend(endpoint(spec, from, &found));
+    found
+}
+
+/// Those of one other machine.
+pub fn ports_of(spec: &Spec, from: &NodeConfig, to: &NodeConfig, peer: Peer) -> Vec<PeerPort> {
+    if to.name == from.name {
+        return Vec::new();
+    }
+    between(spec, from, to)
+        .into_iter()
+        .map(|(port, (purpose, listens))| PeerPort {
             node: to.name.clone(),
             address: to.address.clone(),
             port,
             purpose: purpose.to_owned(),
             required: listens && peer == Peer::Joined,
             may_be_away: peer == Peer::Away,
-        }));
-    }
-    found.extend(endpoint(spec, from, &found));
-    found
+        })
+        .collect()
 }
 
 fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u32, Purpose<'a>> {

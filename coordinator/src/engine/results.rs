@@ -1,8 +1,6 @@
 //! What becomes of orders that fail or are lost, and of operations that end. [`super::settle`] takes results.
 
-use super::carry::Carrier;
 use super::cluster::ClusterLoop;
-use super::newcomer;
 use super::records::*;
 use super::shared::stored;
 use super::view::{Durable, View};
@@ -12,8 +10,7 @@ use quorate_planner::intent::NodeName;
 use quorate_planner::joining::JOINER_SILENT_MS;
 use quorate_planner::step::StepKind;
 use quorate_planner::time::Time;
-use quorate_proto::v1::{Finding, OrderDone, OrderResult, OrderStatus, Problem};
-use std::sync::Arc;
+use quorate_proto::v1::{OrderResult, Problem};
 
 /// Pauses before the second and the third try: most hiccups pass in seconds.
 const PAUSE_MS: [u64; MAX_ATTEMPTS as usize] = [2_000, 10_000, 10_000];
@@ -170,50 +167,6 @@ impl ClusterLoop {
         Ok(())
     }
 
-    /// The orders whose material has come: a look is as long as the cluster is large, so they begin together.
-    pub(super) async fn begin_exported(&mut self) -> Result<(), Problem> {
-        let exported = std::mem::take(&mut self.exported);
-        for (step, _) in &exported {
-            let (_, subject) = step.nodes();
-            self.setting_up
-                .retain(|run| !(run.kind == step.kind() && &run.subject == subject));
-        }
-        if exported.is_empty() {
-            return Ok(());
-        }
-        // Of an operation that was cancelled meanwhile nothing begins.
-        let Some(view) = self.look()?.filter(|view| view.begins()) else {
-            return Ok(());
-        };
-        let mut orders = Vec::new();
-        let mut sealed = Vec::new();
-        for (step, result) in exported {
-            let (_, subject) = step.nodes();
-            match material(result) {
-                Err(problem) => {
-                    self.say(&view, &subject.0, &format!("no join material: {problem}"));
-                    self.trouble(step.kind(), subject, problem.to_string(), view.now);
-                }
-                Ok((material, found)) => {
-                    let carrier = Carrier::new(self, &view);
-                    let Some(action) = carrier.ground(|ground| ground.side(&step)) else {
-                        continue;
-                    };
-                    let mut record = carrier.record(step.kind(), subject, subject, action);
-                    newcomer::tell(&mut record.order, &view, subject, found);
-                    orders.push(Arc::new(record));
-                    sealed.push(material);
-                }
-            }
-        }
-        self.write_orders(&view, &orders, Transaction::new())
-            .await?;
-        for (record, sealed) in orders.iter().zip(sealed) {
-            self.send(&record.on, &record.order, sealed);
-        }
-        Ok(())
-    }
-
     pub(super) async fn end_operation(
         &mut self,
         view: &View,
@@ -260,19 +213,6 @@ impl ClusterLoop {
         self.troubles.clear();
         self.proven.clear();
         Ok(())
-    }
-}
-
-/// What is sealed in the answer, and what was found.
-fn material(result: Result<OrderDone, Problem>) -> Result<(Vec<u8>, Vec<Finding>), Problem> {
-    let OrderDone { result, sealed, .. } = result?;
-    let result = result.unwrap_or_default();
-    match result.status() {
-        OrderStatus::Succeeded => Ok((sealed, result.findings)),
-        OrderStatus::Unspecified
-        | OrderStatus::Failed
-        | OrderStatus::Refused
-        | OrderStatus::Interrupted => Err(result.problem.unwrap_or_default()),
     }
 }
 

@@ -26,7 +26,7 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
                         shared.acknowledge(&node, &id);
                         continue;
                     }
-                    Some(done) => (node.clone(), LoopEvent::Done(node, done, at_ms)),
+                    Some(done) => (node.clone(), LoopEvent::Done(node, Box::new(done), at_ms)),
                 }
             }
         };
@@ -45,7 +45,7 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
             LoopEvent::Wake | LoopEvent::Same | LoopEvent::Progress(..) => {
                 let _ = inbox.try_send(event);
             }
-            LoopEvent::Connected(_) | LoopEvent::Done(..) | LoopEvent::Exported(..) => {
+            LoopEvent::Connected(_) | LoopEvent::Done(..) | LoopEvent::SetUp(..) => {
                 // The loop ends only with the process.
                 let _ = inbox.send(event).await;
             }

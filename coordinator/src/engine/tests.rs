@@ -223,7 +223,7 @@ async fn members_try_the_ports_of_a_newcomer() {
         let record = end(&engine, &operation).await;
         assert_eq!(record.state.word(), word, "{times}: {:?}", record.problem);
         let cause = record.problem.unwrap_or_default().cause;
-        let told = cause.contains("from n2, n9 is not reachable");
+        let told = cause.contains("from n2, n4 is not reachable");
         assert_eq!(told, times == 3, "{cause}");
     }
 }

@@ -130,10 +130,15 @@ impl World {
         let looks = matches!(action, Action::Preflight(_) | Action::TryPorts(_));
         if looks && node.peer_away > 0 {
             node.peer_away -= 1;
+            let mut peer = "n9";
+            if let Action::TryPorts(asked) = &action {
+                peer = &asked.ports.first()?.node;
+            }
+            let what = format!("{peer} is not reachable");
             result.findings.push(Finding {
-                name: "Reach-n9-2379".to_owned(),
+                name: format!("Reach-{peer}-2379"),
                 severity: Severity::Fatal as i32,
-                problem: Some(Problem::new("peer-unreachable", "n9 is not reachable")),
+                problem: Some(Problem::new("peer-unreachable", what)),
             });
         }
         if node.unfit && matches!(action, Action::Preflight(_)) {

@@ -3,7 +3,7 @@
 
 use super::report::{Pace, Simulated};
 use super::trail::Trail;
-use crate::sim::cluster::{self, CONTROL_PLANES};
+use crate::sim::cluster::{self};
 use crate::sim::fleet::Node;
 use crate::sim::operator::Operator;
 use crate::sim::world::{Place, Span};
@@ -14,8 +14,6 @@ use std::time::{Duration, Instant};
 
 /// Where the cluster moves: load balancers of the same kind as its first.
 const NEXT: [&str; 2] = ["10.255.0.2:6443", "10.255.0.3:6443"];
-/// Workers of one `apply`: each asks one control plane for its token, and an agent and its session queue 64 orders.
-const JOIN_AT_ONCE: usize = 50;
 
 /// Hands over each figure as soon as there is one: the last may take a quarter of an hour.
 pub fn measure(
@@ -38,27 +36,15 @@ pub fn measure(
     Ok(())
 }
 
-/// Not what is measured; said because a thousand joins take a while.
+/// Not what is measured.
 fn form(fleet: &Fleet, nodes: &[Node]) -> Result<()> {
-    let begun = Instant::now();
-    let mut upto = CONTROL_PLANES.min(nodes.len());
-    loop {
-        upto = (upto + JOIN_AT_ONCE).min(nodes.len());
-        let path = fleet.write_file("cluster.yaml", &cluster::file(&nodes[..upto], 0))?;
-        let path = path.to_str().context("a folder's name is no text")?;
-        fleet
-            .coordinator
-            .quorate(&["apply", "-f", path, "--yes", "--progress", "plain"])?;
-        println!(
-            "{upto} of {} nodes after {:.1} s",
-            nodes.len(),
-            begun.elapsed().as_secs_f64()
-        );
-        if upto == nodes.len() {
-            fleet.world.spans();
-            return Ok(());
-        }
-    }
+    let path = fleet.write_file("cluster.yaml", &cluster::file(nodes, 0))?;
+    let path = path.to_str().context("a folder's name is no text")?;
+    fleet
+        .coordinator
+        .quorate(&["apply", "-f", path, "--yes", "--progress", "plain"])?;
+    fleet.world.spans();
+    Ok(())
 }
 
 fn rotate(fleet: &Fleet, workers: usize, pace: Pace, to: &str) -> Result<Simulated> {
