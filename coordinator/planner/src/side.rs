@@ -17,6 +17,9 @@ use std::collections::BTreeMap;
 pub const ORDERS_A_NODE: usize = 16;
 /// Workers that join at the same time: each of them costs an API server some requests a second for as long as it starts.
 pub const JOINS_AT_ONCE: usize = 100;
+/// Or one in so many nodes, if that is more: control planes are sized for their cluster, and each wave of joins costs rounds that look at
+/// all of it.
+const JOIN_WAVES: usize = 10;
 
 pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     let ground = Ground {
@@ -58,11 +61,12 @@ fn bounded(facts: &Facts, steps: Vec<SideStep>) -> Vec<SideStep> {
         *on.entry(&run.on).or_default() += 1;
         joining += usize::from(run.kind == StepKind::JoinWorker);
     }
+    let most = JOINS_AT_ONCE.max(facts.nodes.len() / JOIN_WAVES);
     let mut taken = Vec::new();
     for step in &steps {
         let joins = step.kind() == StepKind::JoinWorker;
         let there = on.entry(step.nodes().0).or_default();
-        if *there < ORDERS_A_NODE && (!joins || joining < JOINS_AT_ONCE) {
+        if *there < ORDERS_A_NODE && (!joins || joining < most) {
             *there += 1;
             joining += usize::from(joins);
             taken.push(step.clone());

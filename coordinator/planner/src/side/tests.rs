@@ -66,6 +66,13 @@ fn workers_join_side_by_side_up_to_a_bound() {
     assert_eq!(joins, JOINS_AT_ONCE);
     facts.running.truncate(JOINS_AT_ONCE - 3);
     assert_eq!(steps(&facts, &intent, NOW).len(), 3);
+    let others = (facts.nodes.len()..2_000).map(|n| (name(&format!("other{n}")), fresh_node()));
+    facts.nodes.extend(others);
+    assert_eq!(
+        steps(&facts, &intent, NOW).len(),
+        103,
+        "a tenth of a large cluster"
+    );
 }
 
 /// What an earlier cluster has left installed says nothing of what this one needs.
