@@ -185,6 +185,10 @@ fn member_step(
     if founds || marks.prepared {
         return None; // its turn comes with the membership change
     }
+    // The list is not known for a moment after each change: that makes no joiner of the founder.
+    if marks.finished && facts.members().is_empty() {
+        return None;
+    }
     let from = authority_holder(facts, intent)?;
     Some(SideStep::Prepare {
         node: name.clone(),

@@ -75,6 +75,21 @@ fn workers_join_side_by_side_up_to_a_bound() {
     );
 }
 
+#[test]
+fn the_founder_is_not_prepared_to_join_while_the_list_is_unknown() {
+    let (mut facts, intent) = (healthy(2), intent(2));
+    facts.formed = true;
+    facts.etcd.list = MemberList::Unknown;
+    let marks = Marks {
+        authority: true,
+        founded: true,
+        finished: true,
+        ..Marks::default()
+    };
+    facts.nodes.get_mut(&name("n1")).expect("founder").marks = Observed::Known(marks);
+    assert_eq!(steps(&facts, &intent, NOW), []);
+}
+
 /// What an earlier cluster has left installed says nothing of what this one needs.
 #[test]
 fn installed_machines_are_examined_before_a_cluster_is_formed_of_them() {
