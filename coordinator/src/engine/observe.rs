@@ -61,7 +61,9 @@ pub struct Ended {
 impl Ended {
     fn is_before(self, agent: &AgentState) -> bool {
         let report = agent.report.as_deref();
-        agent.reported_ms >= self.at_ms && report.is_some_and(|it| it.sequence >= self.report)
+        // A quick agent's report comes in the result's own millisecond, which `at_ms` is past: its number tells then.
+        let from_ms = self.at_ms.saturating_sub(u64::from(self.report > 0));
+        agent.reported_ms >= from_ms && report.is_some_and(|it| it.sequence >= self.report)
     }
 }
 

@@ -4,7 +4,7 @@ use super::agents::AgentState;
 use super::cluster::ClusterLoop;
 use super::isolation;
 use super::observe::{FRESH_AT_REST_MS, FRESH_AT_WORK_MS};
-use super::view::View;
+use super::view::{Durable, View};
 use quorate_planner::dead;
 use quorate_planner::intent::{Intent, NodeIntent};
 use quorate_planner::time::Time;
@@ -86,6 +86,13 @@ impl ClusterLoop {
                 };
                 self.shared.pace(&name, rest);
             }
+        }
+    }
+
+    /// What they have reported is out of date, and the next step waits for them. An agent that is told its pace reports at once.
+    pub(super) fn hurry_members(&mut self, view: &Durable) {
+        for member in view.intent.members() {
+            self.paced.remove(&member.name.0);
         }
     }
 

@@ -99,6 +99,9 @@ impl ClusterLoop {
                 report: it.done.report,
             };
             self.note_end(&it.node, pending.step, ended);
+            if is_membership(pending.step) {
+                self.hurry_members(view);
+            }
             settled.push((Arc::clone(pending), result));
         }
         settled

@@ -72,7 +72,9 @@ fn a_report_that_was_begun_before_an_orders_end_tells_of_a_world_that_is_gone() 
         report: 7,
     };
     for (reported_ms, sequence, after) in [
-        (999, 7, false),
+        (998, 7, false),
+        (999, 6, false),
+        (999, 7, true),
         (1_000, 6, false),
         (1_000, 7, true),
         (2_000, 6, false),
