@@ -14,6 +14,8 @@ use std::collections::BTreeSet;
 
 /// Requests that were not approved do not match their nodes; a kubelet makes a new one after about this long.
 const LOOK_AGAIN_MS: u64 = 60_000;
+/// Of a node that was worked on just now: its kubelet may have asked since, and until it is answered nobody reads its logs.
+const LOOK_SOON_MS: u64 = 3_000;
 /// As the kernel names its process.
 const KUBE_PROXY: &str = "kube-proxy";
 
@@ -69,26 +71,37 @@ pub fn objects(sources: &Sources<'_>) -> Observed<ObjectFacts> {
     match newest_objects(sources) {
         None => Observed::Unknown,
         Some(objects) => Observed::Known(ObjectFacts {
-            kubeadm: objects.kubeadm_endpoint,
+            kubeadm: objects.kubeadm_endpoint.clone(),
             names: canonical(&objects.kubeadm_names),
-            info: objects.info_endpoint,
+            info: objects.info_endpoint.clone(),
             info_signed: objects.info_signed,
-            proxy: objects.proxy_endpoint,
+            proxy: objects.proxy_endpoint.clone(),
             proxies: objects
                 .proxies
-                .into_iter()
-                .map(|(node, address)| (NodeName(node), address))
+                .iter()
+                .map(|(node, address)| (NodeName(node.clone()), address.clone()))
                 .collect(),
-            serving_requests: if sources.now.0.saturating_sub(sources.approved_ms) < LOOK_AGAIN_MS {
-                BTreeSet::new()
-            } else {
-                objects.serving_requests.into_iter().map(NodeName).collect()
-            },
+            serving_requests: (objects.serving_requests.iter())
+                .filter(|node| {
+                    let ended = sources.ended.get(*node).map(|it| it.at_ms);
+                    // On the member that approves, that was the last look itself.
+                    let ordered = ended.filter(|at| *at != sources.approved_ms).map(Time);
+                    is_due(Time(sources.approved_ms), ordered, sources.now)
+                })
+                .cloned()
+                .map(NodeName)
+                .collect(),
         }),
     }
 }
 
-pub fn newest_objects(sources: &Sources<'_>) -> Option<ClusterObjects> {
+/// Whether to look at a node's request. `looked`: when all were last; `ordered`: when the node's last order ended.
+fn is_due(looked: Time, ordered: Option<Time>, now: Time) -> bool {
+    let new = ordered.is_some_and(|it| now.since(it) < LOOK_AGAIN_MS);
+    now.since(looked) >= if new { LOOK_SOON_MS } else { LOOK_AGAIN_MS }
+}
+
+fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
     let reports = sources.intent.members().filter_map(|node| {
         let agent = sources.agents.get(&node.name.0)?;
         let objects = fresh_report(sources, agent)?
@@ -101,7 +114,7 @@ pub fn newest_objects(sources: &Sources<'_>) -> Option<ClusterObjects> {
     });
     reports
         .max_by_key(|(at, _)| *at)
-        .map(|(_, objects)| objects.clone())
+        .map(|(_, objects)| objects)
 }
 
 /// Members that answer now, with what they present.
@@ -242,6 +255,24 @@ fn count_clients(record: &ClusterRecord, node: &str, report: &NodeReport, dialer
 mod tests {
     use super::*;
     use quorate_proto::v1::{CertificateInfo, DialCount, EndpointView};
+
+    #[test]
+    fn a_kubelet_that_has_just_joined_is_answered_soon() {
+        for (looked, ordered, due) in [
+            (99, Some(98), false),
+            (97, Some(98), true),
+            (97, Some(40), false),
+            (41, None, false),
+            (40, None, true),
+        ] {
+            let at = |seconds: u64| Time(seconds * 1_000);
+            assert_eq!(
+                is_due(at(looked), ordered.map(at), at(100)),
+                due,
+                "{looked} {ordered:?}"
+            );
+        }
+    }
 
     #[test]
     fn one_that_has_ended_is_seen_by_our_clock() {
