@@ -32,20 +32,10 @@ pub async fn kubeconfigs(context: &Context, config: &Config, first: bool) -> Res
             files::remove(&file)?;
         }
     }
-    let text = config.for_init();
-    if first {
-        phase(context, &["kubeconfig", "all"], &text).await?;
-    } else {
-        let one = |name: &'static str| {
-            let text = &text;
-            async move { phase(context, &["kubeconfig", name], text).await }
-        };
-        tokio::try_join!(
-            one("admin"),
-            one("kubelet"),
-            one("controller-manager"),
-            one("scheduler")
-        )?;
+    phase(context, &["kubeconfig", "all"], &config.for_init()).await?;
+    if !first {
+        // `kubeadm join` makes none.
+        files::remove(&layout.kubernetes(SUPER_ADMIN))?;
     }
     for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
         files::flush(&layout.kubernetes(name))?;

@@ -35,6 +35,8 @@ async fn run(
     let output = Tool::new("kubeadm")
         .args(words.iter().copied())
         .args(["--config", &file.0.display().to_string()])
+        // It lives for a moment, and would spend a third of that on collecting garbage.
+        .env("GOGC", "800")
         .timeout(context.time_left())
         .on_line(say)
         .run()

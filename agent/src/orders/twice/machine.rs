@@ -255,8 +255,16 @@ impl Machine {
                     make(&folder.join(name));
                 }
             }
-            ["init", "phase", "kubeconfig", name, ..] => {
-                make(&self.root.join(format!("etc/kubernetes/{name}.conf")));
+            ["init", "phase", "kubeconfig", "all", ..] => {
+                for name in [
+                    "admin",
+                    "super-admin",
+                    "kubelet",
+                    "controller-manager",
+                    "scheduler",
+                ] {
+                    make(&self.root.join(format!("etc/kubernetes/{name}.conf")));
+                }
             }
             ["init", "phase", "kubelet-start", ..] => self.start_kubelet(),
             ["join", ..] => {
