@@ -1,7 +1,7 @@
 //! Forming the cluster: one node does it, once. From when it has made the authorities it is waited for, and never replaced.
 
 use crate::facts::{Change, ChangeKind, Facts, Marks, NodeFacts};
-use crate::intent::{Intent, NodeIntent, NodeName};
+use crate::intent::{Distribution, Intent, NodeIntent, NodeName};
 use crate::membership::{held_back, is_healthy};
 use crate::step::{Membership, MembershipStep, StepKind};
 use crate::time::Time;
@@ -34,6 +34,20 @@ pub fn joiner(facts: &Facts, intent: &Intent) -> Option<NodeName> {
         marks.is_some_and(|it| it.prepared && it.finished)
     };
     intent.members().find(joined).map(|it| it.name.clone())
+}
+
+/// The only voter, while Kubernetes' first objects may be missing: nobody else would make them. Until then others may learn, and
+/// get no vote.
+pub fn unfinished(facts: &Facts, intent: &Intent) -> Option<NodeName> {
+    let mut voters = facts.members().iter().filter(|it| !it.learner);
+    let (Distribution::Kubeadm, Some(only), None) =
+        (intent.distribution, voters.next(), voters.next())
+    else {
+        return None;
+    };
+    let name = &intent.by_peer_url(&only.peer_url)?.name;
+    let finished = facts.node(name).marks.known().is_some_and(|it| it.finished);
+    (!finished).then(|| name.clone())
 }
 
 /// Known to have none of the cluster's data: certificates alone are made anew.
@@ -97,7 +111,7 @@ pub fn go_on(facts: &Facts, change: &Change, now: Time) -> Membership {
         return Membership::Complete(node.clone());
     }
     let known = facts.node(node);
-    // A member that serves is not all of it: the power may have gone before Kubernetes' own objects were there.
+    // A member that serves is not all of it: the power may have gone before its files were on the disk.
     let founded = known.marks.known().is_some_and(|marks| marks.founded);
     if founded && is_healthy(facts, &change.peer_url) {
         return Membership::Complete(node.clone());

@@ -7,6 +7,7 @@
 //! ```
 
 use crate::facts::{Change, ChangeKind, Facts, Member, MemberList};
+use crate::founding;
 use crate::intent::{Intent, NodeIntent, NodeName};
 use crate::leaving;
 use crate::membership::{held_back, is_healthy, member_to_ask, voters};
@@ -147,6 +148,9 @@ fn go_on_with_learner(
                 member: member.id,
             }),
         };
+    }
+    if let Some(founder) = founding::unfinished(facts, intent) {
+        return Membership::Wait(vec![WaitingOn::ApiNotReady(founder)]);
     }
     match held_back(facts, StepKind::PromoteMember, &node, now) {
         Some(wait) => Membership::Wait(vec![wait]),

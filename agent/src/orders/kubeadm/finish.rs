@@ -1,29 +1,83 @@
-//! Waits until a joined control plane serves, and marks its Node as kubeadm does. Does not wait for the Node to be Ready:
+//! Makes a control plane of a voter: waits until it serves, and marks its Node as kubeadm does. Does not wait for the Node to be Ready:
 //! the network may be brought by the first manifests, later.
 
 use super::config::Config;
-use super::init::{mark_member, start_controllers};
-use super::{claim, kubelet, ready};
+use super::layout::Layout;
+use super::phase::phase;
+use super::{bootstrap, claim, kubelet, mark, ready};
 use crate::context::{Context, Done, Outcome};
+use crate::host::files;
+use crate::kube::api::Api;
 use crate::marks;
-use quorate_proto::v1::FinishMember;
+use quorate_proto::v1::{FinishMember, Problem};
+use std::time::Duration;
+
+/// Others write to a fresh Node too, and an API server that has just started turns calls away now and then.
+const MARK_LIMIT: Duration = Duration::from_secs(60);
 
 pub async fn run(context: &Context, action: &FinishMember) -> Done {
     claim::require(context)?;
     let config = Config::build(context.cluster()?, context.node()?)?;
-    // An API server answers for some seconds before it is ready: a kubelet that starts anew meanwhile costs nothing.
-    tokio::try_join!(ready::api(context), async {
-        ready::answers(context).await?;
-        kubelet::freshen(context).await
-    })?;
-    context.say("the API server of this node is ready");
-    tokio::try_join!(start_controllers(context, &config), async {
-        ready::registered(context).await?;
-        mark_member(context, &config).await
-    })?;
+    let marks = marks::load(&context.paths)?;
+    // A founder that has joined again was prepared like any other.
+    let founds = !marks.init.is_empty() && marks.prepared.is_empty() && marks.finished.is_empty();
+    match founds {
+        true => first(context, &config).await?,
+        false => further(context, &config).await?,
+    }
     ready::kubelet(context).await?;
     marks::update(&context.paths, |marks| {
         marks.finished = action.digest.clone();
     })?;
     Ok(Outcome::done())
+}
+
+/// Nothing in the cluster runs before its controllers do. Any earlier they would be refused their lease, and ask again seconds later.
+async fn first(context: &Context, config: &Config) -> Result<(), Problem> {
+    ready::answers(context).await?;
+    kubelet::freshen(context).await?;
+    start_controllers(context, config).await?;
+    ready::api(context).await?;
+    context.say("the first API server is ready");
+    bootstrap::run(context, config).await?;
+    mark_member(context, config).await
+}
+
+async fn further(context: &Context, config: &Config) -> Result<(), Problem> {
+    phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
+    // An API server answers for some seconds before it is ready: a kubelet that starts anew meanwhile costs nothing.
+    ready::answers(context).await?;
+    kubelet::freshen(context).await?;
+    ready::api(context).await?;
+    context.say("the API server of this node is ready");
+    ready::registered(context).await?;
+    mark_member(context, config).await?;
+    start_controllers(context, config).await
+}
+
+/// Labels, taints and annotation of a control plane, as kubeadm sets them.
+async fn mark_member(context: &Context, config: &Config) -> Result<(), Problem> {
+    let path = ready::node_path(&context.node()?.name);
+    let mut api = Api::new(&context.paths)?;
+    ready::until(context, "the Node to be marked", MARK_LIMIT, async || {
+        let node = api.get(&path).await?.unwrap_or_default();
+        let Some(patch) = mark::patch(&node, &config.member_taints()) else {
+            return Ok(());
+        };
+        match api.merge(&path, &patch).await? {
+            Some(_) => Ok(()),
+            None => Err(Problem::new("api-refused", "the Node was changed meanwhile").at(&path)),
+        }
+    })
+    .await
+}
+
+/// The pods that can do nothing without an API server, and would only take processor time from etcd's and its start.
+async fn start_controllers(context: &Context, config: &Config) -> Result<(), Problem> {
+    let text = config.for_init();
+    tokio::try_join!(
+        phase(context, &["control-plane", "controller-manager"], &text),
+        phase(context, &["control-plane", "scheduler"], &text),
+    )?;
+    files::flush(&Layout::of(&context.paths).manifests())
 }

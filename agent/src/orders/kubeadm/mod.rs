@@ -8,13 +8,14 @@
 //! - [`layout`]: kubeadm's files; [`claim`]: one node, one cluster; [`phase`]: runs kubeadm;
 //! - [`pki`]: certificates, all or none of them; [`images`]: what kubeadm runs; [`kubelet`]: its files and its identity; [`ready`]: waits;
 //! - [`mark`], [`labels`], [`token`]: objects of the API (pure); [`endpoint`]: the way to another endpoint;
-//! - [`out_of_service`]: what is done about dead nodes;
+//! - [`bootstrap`]: the first objects of a new cluster; [`out_of_service`]: what is done about dead nodes;
 //! - [`member`]: whose data etcd's folder holds; [`etcd_data`]: no etcd without it;
 //! - [`recover`]: a cluster of one; [`etcd_pod`]: etcd's manifest for it (pure), [`etcd_tool`]: its tool out of its image;
 //! - [`approve`]: what kubelets ask for; [`static_pod`]: starts a component anew, [`due`]: and which ones are to be.
 
 pub mod approve;
 pub mod authority;
+mod bootstrap;
 pub mod claim;
 pub mod config;
 pub mod documents;

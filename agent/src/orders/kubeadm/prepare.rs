@@ -1,5 +1,5 @@
 //! Everything of a control plane's join outside etcd's membership change: certificates, kubeconfigs, images, a running kubelet.
-//! Leaves no static pod behind: the next order drops them all at once.
+//! Leaves no static pod behind: those come with its turn.
 
 use super::config::Config;
 use super::layout::{Layout, SUPER_ADMIN};

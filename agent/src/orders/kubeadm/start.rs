@@ -1,5 +1,5 @@
-//! Starts the member that was just added: the manifests of etcd and API server dropped together, so that the API server is
-//! as far as it can be when its etcd is promoted. Promotion waits on the other side.
+//! Starts the etcd of the member that was just added. Its API server follows once it votes: a learner serves none, and one that has waited
+//! for 20 s ends, to be started again later each time.
 
 use super::config::Config;
 use super::layout::Layout;
@@ -32,12 +32,8 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     }
     marks::begins_anew(&context.paths)?;
     member::settle(context, &config, action.member_id).await?;
-    let text = config.for_init();
     let of_etcd = etcd_data::keep(context, &config)?.for_existing_etcd(&action.initial_cluster);
-    tokio::try_join!(
-        phase(context, &["etcd", "local"], &of_etcd),
-        phase(context, &["control-plane", "apiserver"], &text),
-    )?;
+    phase(context, &["etcd", "local"], &of_etcd).await?;
     // Others count on this member from its promotion on.
     files::flush(&Layout::of(&context.paths).manifests())?;
     // Etcd takes nobody else before this one has been connected for five seconds: the report that comes with this result is to show that

@@ -163,3 +163,47 @@ fn what_was_cut_short_is_done_again_though_etcd_serves() {
     facts.nodes.get_mut(&name("n1")).unwrap().marks = Observed::Unknown;
     assert!(matches!(next(&facts), Membership::Wait(_)));
 }
+
+#[test]
+fn a_second_control_plane_learns_at_once_and_votes_when_the_first_is_finished() {
+    let intent = Intent {
+        distribution: Distribution::Kubeadm,
+        ..intent(2)
+    };
+    let change = Change {
+        kind: ChangeKind::Join,
+        node: name("n2"),
+        peer_url: peer_url(2),
+        since: NOW,
+        started: false,
+    };
+    let next = |started: bool, finished: bool| {
+        let mut facts = Facts::default();
+        facts.etcd.list = crate::facts::MemberList::Known(vec![voter(1), learner(2, started)]);
+        let marks = Observed::Known(Marks {
+            finished,
+            ..Marks::default()
+        });
+        facts.nodes.insert(
+            name("n1"),
+            NodeFacts {
+                marks,
+                ..prepared_node()
+            },
+        );
+        facts.nodes.insert(name("n2"), prepared_node());
+        crate::joining::go_on(&facts, &intent, &change, NOW)
+    };
+    assert!(matches!(
+        next(false, false),
+        Membership::Continue(MembershipStep::Start { .. })
+    ));
+    assert_eq!(
+        next(true, false),
+        Membership::Wait(vec![WaitingOn::ApiNotReady(name("n1"))])
+    );
+    assert!(matches!(
+        next(true, true),
+        Membership::Continue(MembershipStep::Promote { .. })
+    ));
+}
