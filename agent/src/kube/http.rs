@@ -96,6 +96,8 @@ impl Connection {
             let tcp = TcpStream::connect((target.host.as_str(), target.port))
                 .await
                 .map_err(|error| unreachable(&url, &error.to_string()))?;
+            // The first request follows the handshake's last words, and would wait until these are acknowledged.
+            let _ = tcp.set_nodelay(true);
             let tls = TlsConnector::from(target.tls.clone())
                 .connect(name, tcp)
                 .await

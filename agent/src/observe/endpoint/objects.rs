@@ -20,9 +20,11 @@ const WITHIN: Duration = Duration::from_secs(2);
 const KEPT_AT_REST: Duration = Duration::from_secs(60);
 /// Reports that come faster than this belong to an operation.
 const QUICK_MS: u32 = 5_000;
-/// At work they are read as often as reports go out, but for at most this part of the time: the list of kube-proxy's pods is as long
+/// At work they are read for at most this part of the time: the list of kube-proxy's pods is as long
 /// as the cluster is large.
 const SHARE: u32 = 4;
+/// They are nine calls, and only an endpoint that moves waits for them: API servers that start have better things to do.
+const KEPT_AT_WORK: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub struct Objects {
@@ -82,8 +84,12 @@ impl Objects {
 
 /// Whoever waits for what an order has changed on this node is not kept waiting for them: the next report reads them again.
 fn is_fresh(kept: &Kept, pace: &Pace, changed: Changed) -> bool {
+    let least = match pace.watch.is_empty() {
+        true => KEPT_AT_WORK,
+        false => Duration::ZERO,
+    };
     let kept_for = match pace.report_ms < QUICK_MS && changed != Changed::Node {
-        true => kept.took.saturating_mul(SHARE).min(KEPT_AT_REST),
+        true => kept.took.saturating_mul(SHARE).clamp(least, KEPT_AT_REST),
         false => KEPT_AT_REST,
     };
     kept.began.elapsed() < kept_for.saturating_add(kept.took)
@@ -116,19 +122,28 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
     }
     if let Some(object) = api.get(kube_proxy::PATH).await? {
         view.proxy_endpoint = text(kube_proxy::endpoint(&object));
-        // From the API server's memory, as nothing here has to be newer.
-        let list = format!("{}&resourceVersion=0", kube_proxy::PODS);
+        let list = cached(kube_proxy::PODS);
         let pods = kube_proxy::pods(&api.get(&list).await?.unwrap_or_default());
         view.proxies = kube_proxy::ready_by_node(&pods);
     }
     for path in outside::PATHS {
-        if let Some(object) = api.get(path).await? {
+        if let Some(object) = api.get(&cached(path)).await? {
             view.outside.extend(outside::find(path, &object));
         }
     }
-    let requests = api.get(serving_requests::LIST).await?.unwrap_or_default();
+    let requests = api
+        .get(&cached(serving_requests::LIST))
+        .await?
+        .unwrap_or_default();
     view.serving_requests = serving_requests::nodes(&requests);
     Ok(view)
+}
+
+/// From the API server's memory, where nothing has to be newer: each read from etcd waits for a quorum, and in a busy cluster nine of these
+/// take longer than all may.
+fn cached(path: &str) -> String {
+    let join = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{join}resourceVersion=0")
 }
 
 fn is_signed(info: &Value, tokens: &Value) -> bool {
@@ -169,6 +184,7 @@ mod tests {
             };
             let pace = Pace {
                 report_ms,
+                watch: vec![Default::default()],
                 ..Pace::default()
             };
             assert_eq!(
@@ -176,6 +192,11 @@ mod tests {
                 fresh,
                 "{age} s, {took_ms}, {report_ms}"
             );
+            let stays = Pace {
+                watch: Vec::new(),
+                ..pace.clone()
+            };
+            assert_eq!(is_fresh(&kept, &stays, Changed::Nothing), fresh || age < 2);
             let after_order = is_fresh(&kept, &pace, Changed::Node);
             assert!(after_order || age > 60, "{age} s, after an order");
             let told = u64::from(kept.told().age_ms);
