@@ -47,7 +47,7 @@ pub fn objects(facts: &Facts, intent: &Intent, turn: &mut Turn) {
     if objects_in_line(objects, intent) {
         return;
     }
-    match side::api_member(facts, intent) {
+    match through(facts, intent, StepKind::SetObjects) {
         None => turn.waits.push(WaitingOn::NoMemberToAsk),
         Some(via) => turn.steps.push(SideStep::SetObjects { via }),
     }
@@ -164,14 +164,17 @@ fn proxies(facts: &Facts, intent: &Intent, turn: &mut Turn) {
     if old.is_empty() {
         return;
     }
-    // Nobody begins what another one is at, who is not known to serve for a moment after its own files have changed.
-    let at_it =
-        |run: &&Running| run.kind == StepKind::RestartProxies && facts.node(&run.on).connected;
-    let via = facts.running.iter().find(at_it).map(|run| run.on.clone());
-    match via.or_else(|| side::api_member(facts, intent)) {
+    match through(facts, intent, StepKind::RestartProxies) {
         None => turn.waits.push(WaitingOn::NoMemberToAsk),
         Some(via) => turn
             .steps
             .push(SideStep::RestartProxies { via, nodes: old }),
     }
+}
+
+/// Nobody begins what another one is at, who is not known to serve for a moment after its own files have changed.
+fn through(facts: &Facts, intent: &Intent, kind: StepKind) -> Option<NodeName> {
+    let at_it = |run: &&Running| run.kind == kind && facts.node(&run.on).connected;
+    let via = facts.running.iter().find(at_it).map(|run| run.on.clone());
+    via.or_else(|| side::api_member(facts, intent))
 }

@@ -68,3 +68,18 @@ fn nobody_begins_what_another_one_is_at() {
     let turn = next(&facts, &intent, NOW);
     assert_eq!((kinds(&turn.steps), turn.advance), (vec![], None));
 }
+
+#[test]
+fn nobody_writes_objects_that_another_one_is_at() {
+    let (mut facts, intent) = switching();
+    if let Observed::Known(objects) = &mut facts.objects {
+        objects.kubeadm.clear();
+    }
+    assert_eq!(
+        kinds(&next(&facts, &intent, NOW).steps),
+        [StepKind::SetObjects]
+    );
+    facts.running = vec![running("n1", StepKind::SetObjects)].into();
+    facts.nodes.get_mut(&name("n1")).unwrap().api_ready = Observed::Unknown;
+    assert_eq!(next(&facts, &intent, NOW).steps, []);
+}
