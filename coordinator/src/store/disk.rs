@@ -125,7 +125,7 @@ impl Disk {
             self.db.flush().map_err(fail)?;
             let file = self.folder.join("db");
             self.sync
-                .sync_all()
+                .sync_data()
                 .map_err(|error| StoreError::io("sync", &file, &error))
         })?;
         self.summary = summary;
