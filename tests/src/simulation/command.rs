@@ -81,6 +81,11 @@ pub fn run_all(seeds: RangeInclusive<u64>, jobs: usize, say: bool) -> Result<Sum
                         }
                         let report = run(seed, &scratch, Options::default())?;
                         let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
+                        if say && !report.violations.is_empty() && sum.failed.len() < SHOWN {
+                            // At once: the end may be hours away.
+                            println!("seed {seed}: {}", report.violations.join("\n  "));
+                            println!("  replay it: tests/run simulate --seed {seed} --trace");
+                        }
                         sum.add(report);
                         drop(sum);
                     }
@@ -129,13 +134,9 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
         println!("{count:>10}  {kind}");
     }
     println!("\n{}", sum.coverage);
-    for (seed, violations) in sum.failed.iter().take(SHOWN) {
-        println!("\nseed {seed}: {}", violations.join("\n  "));
-        println!("  replay it: tests/run simulate --seed {seed} --trace");
-    }
     ensure!(
         sum.failed.is_empty(),
-        "{} of {} schedules failed",
+        "{} of {} schedules failed; their seeds are above",
         sum.failed.len(),
         sum.schedules
     );
