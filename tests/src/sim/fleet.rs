@@ -44,7 +44,10 @@ const OTHER_FILES: u64 = 200;
 const FILES: u64 = 30_000;
 
 pub struct Fleet {
+    /// Of members, and of whoever measures: neither is to wait behind the handshakes of thousands of other machines.
     runtime: Option<Runtime>,
+    /// Of workers.
+    crowd: Option<Runtime>,
     pub coordinator: Coordinator,
     pub world: Arc<World>,
     pub operator: Operator,
@@ -93,6 +96,7 @@ impl Fleet {
         let operator = runtime.block_on(first_answer(&coordinator))?;
         Ok(Fleet {
             runtime: Some(runtime),
+            crowd: Some(Runtime::new()?),
             coordinator,
             world: Arc::new(World::new(durations)),
             operator,
@@ -115,7 +119,7 @@ impl Fleet {
         for (world, theirs) in worlds {
             for node in *theirs {
                 world.add(&node.name, &node.address, node.role);
-                homes.insert(node.name.as_str(), world);
+                homes.insert(node.name.as_str(), (world, node.role));
                 nodes.push(node.clone());
             }
         }
@@ -131,17 +135,19 @@ impl Fleet {
             wall: begun.elapsed(),
             cpu: self.coordinator.usage()?.cpu.saturating_sub(before),
         };
-        let runtime = self.runtime.as_ref().context("the fleet has ended")?;
-        let inside = runtime.enter();
         for identity in identities {
             let name = identity.node_name.clone();
-            let world = homes.get(name.as_str()).context("an agent of no world")?;
+            let (world, role) = homes.get(name.as_str()).context("an agent of no world")?;
             let (link, redial) = link(identity, world, &self.presence);
             let stop = CancellationToken::new();
-            tokio::spawn(link.run(stop.clone()));
+            let runtime = match role {
+                Role::Member => &self.runtime,
+                Role::Worker => &self.crowd,
+            };
+            let runtime = runtime.as_ref().context("the fleet has ended")?;
+            runtime.spawn(link.run(stop.clone()));
             self.links.insert(name, Tie { stop, redial });
         }
-        drop(inside);
         self.returned(0, self.links.len())?;
         Ok(enrolment)
     }
@@ -214,7 +220,10 @@ impl Drop for Fleet {
         for link in self.links.values() {
             link.stop.cancel();
         }
-        if let Some(runtime) = self.runtime.take() {
+        for runtime in [self.crowd.take(), self.runtime.take()]
+            .into_iter()
+            .flatten()
+        {
             runtime.shutdown_timeout(GOODBYE);
         }
     }
