@@ -153,6 +153,9 @@ struct Endpoint {
     /// Leave out the real hosts, which need root and some minutes
     #[arg(long)]
     simulated_only: bool,
+    /// One of the clients' 500 requests a second in so many opens a new connection. With 2 the clients alone keep two cores busy
+    #[arg(long, value_name = "COUNT", default_value = "10")]
+    handshake_every: std::num::NonZeroUsize,
     /// Simulated workers, one cluster after the other
     #[arg(
         long,
@@ -191,6 +194,7 @@ fn main() -> Result<()> {
             Bench::Forming(Forming { rounds, out }) => bench::run(&bench::Options { rounds, out }),
             Bench::Endpoint(asked) => bench::endpoint::run(&bench::endpoint::Options {
                 real: !asked.simulated_only,
+                handshake_every: asked.handshake_every,
                 workers: asked.workers,
                 order_ms: asked.order_ms,
                 out: asked.out,

@@ -11,6 +11,7 @@ use crate::product::{Fleet, endpoint, etcd, file, haproxy, kubernetes};
 use anyhow::{Context, Result};
 use serde_json::Value;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -33,10 +34,11 @@ pub struct Bed {
     pub fleet: Fleet,
     pub access: Access,
     pub kubernetes: bool,
+    handshake_every: NonZeroUsize,
 }
 
 impl Bed {
-    fn form(folder: Option<&Path>) -> Result<Self> {
+    fn form(folder: Option<&Path>, handshake_every: NonZeroUsize) -> Result<Self> {
         let lab = Lab::open()?;
         let names: Vec<&str> = MEMBERS.into_iter().chain(BALANCERS).collect();
         println!("forming three control planes behind a load balancer (not timed)");
@@ -72,6 +74,7 @@ impl Bed {
             fleet,
             access,
             kubernetes: folder.is_some(),
+            handshake_every,
         })
     }
 
@@ -97,8 +100,8 @@ impl Bed {
     }
 }
 
-pub fn measure(folder: Option<&Path>) -> Result<Vec<Moved>> {
-    let bed = Bed::form(folder)?;
+pub fn measure(folder: Option<&Path>, handshake_every: NonZeroUsize) -> Result<Vec<Moved>> {
+    let bed = Bed::form(folder, handshake_every)?;
     let target = |name: &str| anyhow::Ok(Target::ip(bed.fleet.node(name)?, bed.port()));
     let (lb1, lb2) = (target("lb1")?, target("lb2")?);
     endpoint::wait_in_line(&bed.fleet, CLUSTER, &lb1)?;
@@ -190,6 +193,7 @@ fn begin_load(bed: &Bed, through: &Target) -> Result<Load> {
         bed.access.clone(),
         std::slice::from_ref(through),
     )?;
+    load.handshake_every(bed.handshake_every);
     load.at_rate(DENSE);
     load.answered(BEFORE, ANSWERED)?;
     Ok(load)

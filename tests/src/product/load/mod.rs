@@ -17,7 +17,8 @@ use crate::lab::Lab;
 use anyhow::{Context, Result, anyhow, ensure};
 use call::Caller;
 use counts::Tally;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -52,6 +53,8 @@ struct Shared {
     ways: Mutex<Vec<Way>>,
     /// Requests a second.
     rate: AtomicU32,
+    /// One request in so many begins with a handshake.
+    fresh: AtomicUsize,
     /// Each request under way holds the one that was here when it was sent.
     sent: Mutex<Arc<()>>,
 }
@@ -71,6 +74,7 @@ impl Load {
             tally: Arc::default(),
             ways: Mutex::default(),
             rate: AtomicU32::new(RATE),
+            fresh: AtomicUsize::new(2),
             sent: Mutex::default(),
         });
         // Threads inherit the network of the one that starts them.
@@ -137,6 +141,11 @@ impl Load {
         self.shared.rate.store(rate, Ordering::Relaxed);
     }
 
+    /// One request in so many begins with a handshake from now on, instead of every other.
+    pub fn handshake_every(&self, requests: NonZeroUsize) {
+        self.shared.fresh.store(requests.get(), Ordering::Relaxed);
+    }
+
     pub fn counts(&self) -> Counts {
         self.shared.tally.counts()
     }
@@ -199,7 +208,7 @@ impl Shared {
     }
 }
 
-/// Round and round: the addresses in turn, each once with a handshake and once without.
+/// Round and round: the addresses in turn, each now with a handshake and now without.
 async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
     let room = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / TICKS);
@@ -227,9 +236,10 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
                 continue;
             };
             let (caller, turn) = (Arc::clone(caller), number / callers.len());
+            let fresh = turn.is_multiple_of(shared.fresh.load(Ordering::Relaxed));
             let sent = Arc::clone(&shared.sent());
             tokio::spawn(async move {
-                caller.call(turn.is_multiple_of(2), turn / 2).await;
+                caller.call(fresh, turn / 2).await;
                 drop((permit, sent));
             });
             number += 1;
