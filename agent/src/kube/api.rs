@@ -43,6 +43,12 @@ pub fn target(paths: &Paths) -> Result<Target, Problem> {
     })
 }
 
+/// From the API server's memory, where nothing has to be newer: each read from etcd waits for a quorum.
+pub fn cached(path: &str) -> String {
+    let join = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{join}resourceVersion=0")
+}
+
 impl Api {
     pub fn new(paths: &Paths) -> Result<Self, Problem> {
         Ok(Api {

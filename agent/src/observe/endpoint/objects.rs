@@ -1,6 +1,6 @@
 //! The cluster's own objects, read through this node's API server and kept for a while.
 
-use crate::kube::api::Api;
+use crate::kube::api::{Api, cached};
 use crate::kube::carrier;
 use crate::kube::objects::{
     cluster_info, kube_proxy, kubeadm_config, outside, serving_requests, tokens,
@@ -137,13 +137,6 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
         .unwrap_or_default();
     view.serving_requests = serving_requests::nodes(&requests);
     Ok(view)
-}
-
-/// From the API server's memory, where nothing has to be newer: each read from etcd waits for a quorum, and in a busy cluster nine of these
-/// take longer than all may.
-fn cached(path: &str) -> String {
-    let join = if path.contains('?') { '&' } else { '?' };
-    format!("{path}{join}resourceVersion=0")
 }
 
 fn is_signed(info: &Value, tokens: &Value) -> bool {

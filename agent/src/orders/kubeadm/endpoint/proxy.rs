@@ -2,7 +2,7 @@
 
 use super::required;
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
+use crate::kube::api::{Api, cached};
 use crate::kube::carrier::text;
 use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, Pod};
 use crate::orders::kubeadm::claim;
@@ -11,6 +11,7 @@ use quorate_proto::v1::{Problem, RestartKubeProxy};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// The controller notices a changed template within a moment, unless no controller manager leads.
 const NOTICED_WITHIN: Duration = Duration::from_secs(60);
@@ -93,13 +94,20 @@ async fn replaced(
 ) -> Result<(), Problem> {
     let mut deleted: BTreeSet<String> = BTreeSet::new();
     until(context, "kube-proxy", context.time_left(), async || {
-        let list = api.get(PODS).await?.unwrap_or_default();
+        let list = api.get(&cached(PODS)).await?.unwrap_or_default();
         let (old, waiting) = judge(&list, wanted, nodes);
-        for pod in old {
-            if deleted.insert(pod.name.clone()) {
-                context.say(format!("kube-proxy on {} starts anew", pod.node));
-                api.delete(&format!("{POD}/{}?{AT_ONCE}", pod.name)).await?;
-            }
+        // Side by side: each is several writes, and takes a second in a busy cluster.
+        let mut deleting = JoinSet::new();
+        for pod in old.into_iter().filter(|pod| !deleted.contains(&pod.name)) {
+            context.say(format!("kube-proxy on {} starts anew", pod.node));
+            let (mut api, path) = (
+                Api::new(&context.paths)?,
+                format!("{POD}/{}?{AT_ONCE}", pod.name),
+            );
+            deleting.spawn(async move { api.delete(&path).await.map(|_| pod.name) });
+        }
+        for name in deleting.join_all().await {
+            deleted.insert(name?);
         }
         match waiting.is_empty() {
             true => Ok(()),
