@@ -1,6 +1,6 @@
 //! What HAProxy knows of its servers' health, carried over a reload. A new process would take a server down at its first failed check,
 //! and a machine that is busy for half a second, with the reload itself for example, fails the first check of all servers at once: their
-//! clients' connections would be cut. With what the old process knew it takes two failures in a row, as at any other time.
+//! clients' connections would be cut. With what the old process knew it takes several in a row, as at any other time.
 
 use super::render::FILE as CONFIGURATION;
 use crate::host::files;
@@ -14,7 +14,7 @@ pub const FILE: &str = "/var/lib/haproxy/quorate-servers";
 /// The format's version alone: nothing is known.
 const NOTHING: &str = "1\n";
 
-/// Ahead of a reload. Best effort: without it a server has one failed check less before it is down.
+/// Ahead of a reload. Best effort: without it a server is down at its first failed check.
 pub async fn keep(paths: &Paths, order: &ConfigureLoadBalancer) {
     let kept = match socket::ask(paths, "show servers state").await {
         Ok(known) => files::write_atomic(&paths.at(FILE), carried(&known, order).as_bytes(), 0o644),

@@ -15,6 +15,11 @@ pub const STATS: &str = "quorate-stats";
 /// etcd's health without TLS; its client port asks for a certificate.
 const ETCD_HEALTH_PORT: u16 = 2381;
 const MAX_NAME: usize = 63;
+/// Of checks without TLS. HAProxy gives a check as long to connect as it waits between two, and the kernel answers at once.
+const PLAIN_PACE: &str = "inter 500ms fall 2";
+/// The handshake counts as connecting, and a busy API server takes half a second for it: taken for down it would lose all its clients,
+/// whose new handshakes then swamp the next. One that refuses is out within 1.5 s, a silent machine within 4.5 s.
+const TLS_PACE: &str = "inter 1s fastinter 250ms downinter 500ms fall 3";
 
 /// Connections may idle: clients of Kubernetes and etcd watch for hours. A process that a reload has replaced ends after half an hour,
 /// whatever it still carries, so that many reloads do not add up.
@@ -134,17 +139,17 @@ fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String)
     };
     match HealthCheck::try_from(frontend.check).map_err(|_| unknown())? {
         HealthCheck::Unspecified => Err(unknown()),
-        HealthCheck::Tcp => Ok((&[], String::new())),
+        HealthCheck::Tcp => Ok((&[], format!(" {PLAIN_PACE}"))),
         HealthCheck::Readyz => Ok((
             &["option httpchk GET /readyz", "http-check expect status 200"],
-            " check-ssl verify none".to_owned(),
+            format!(" check-ssl verify none {TLS_PACE}"),
         )),
         HealthCheck::Etcd => Ok((
             &[
                 "option httpchk GET /health",
                 r#"http-check expect rstring '"health"\s*:\s*"true"'"#,
             ],
-            format!(" port {ETCD_HEALTH_PORT}"),
+            format!(" port {ETCD_HEALTH_PORT} {PLAIN_PACE}"),
         )),
     }
 }
@@ -165,7 +170,7 @@ fn server(frontend: &str, backend: &Backend, options: &str) -> Result<String, Pr
         Name::Dns(host) => (format!("{host}:{port}"), " init-addr last,libc,none"),
     };
     Ok(format!(
-        "server {name} {place} check{options} inter 500ms fall 2 rise 2 on-marked-down shutdown-sessions{resolve}"
+        "server {name} {place} check{options} rise 2 on-marked-down shutdown-sessions{resolve}"
     ))
 }
 
