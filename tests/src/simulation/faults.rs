@@ -322,7 +322,11 @@ fn hand_add(world: &World, name: &str) {
     let added = {
         let mut state = world.lock();
         let id = state.id() << 20 | 0xb;
-        let learner = state.random.chance(500);
+        // Beside a voter that will not come back by itself, one that never starts takes the quorum for good: that is another wish.
+        let mut machines = state.machines.values();
+        let short = machines
+            .any(|it| (it.stopped || it.gone || it.lost_voter) && is_voter(&state, &it.name));
+        let learner = state.random.chance(500) || short;
         let (flavour, url) = (
             state.flavour,
             format!("https://10.0.9.{}:2380", (id >> 20) % 250),
