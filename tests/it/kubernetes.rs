@@ -221,13 +221,7 @@ fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
     let fleet = fleet(&folder, &["n1", "n2", "n3"])?;
     let one = kubernetes::file(&fleet, "prod", &["n1"], &[], None)?;
     fleet.apply(&one, FORM)?;
-    let three = kubernetes::file(&fleet, "prod", &["n1", "n2", "n3"], &[], None)?;
-    let path = fleet.write_file("three.yaml", &three)?;
-    let begun = fleet.quorate_output(
-        &["apply", "-f", &path, "--yes", "--no-wait"],
-        Duration::from_secs(60),
-    )?;
-    ensure!(begun.success(), "{}{}", begun.stdout, begun.stderr);
+    let operation = begin_three(&fleet)?;
     let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
     let ghost = eventually(FORM, "a learner", || {
         Ok(etcd::members(n1)?.into_iter().find(|m| m.learner))
@@ -252,19 +246,49 @@ fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
         died.elapsed().as_secs_f64()
     );
     joiner.boot()?;
+    three_are_formed(&fleet, &operation)
+}
+
+/// Its etcd has a learner by then, and Kubernetes none of its first objects.
+#[test]
+fn a_founder_loses_power_while_its_api_server_starts() -> Result<()> {
+    let Some(folder) =
+        kubernetes::given_or_skip("a_founder_loses_power_while_its_api_server_starts")?
+    else {
+        return Ok(());
+    };
+    let fleet = fleet(&folder, &["n1", "n2", "n3"])?;
+    let operation = begin_three(&fleet)?;
+    let n1 = fleet.node("n1")?;
+    eventually(FORM, "a learner", || {
+        Ok(etcd::members(n1)?.into_iter().find(|m| m.learner))
+    })?;
+    let marks: serde_json::Value =
+        serde_json::from_slice(&n1.read("/var/lib/quorate-agent/marks.json")?)?;
+    n1.power_cut()?;
+    let finished = marks["finished"].as_str().unwrap_or_default();
+    ensure!(finished.is_empty(), "the learner has waited for the API");
+    n1.boot()?;
+    three_are_formed(&fleet, &operation)?;
+    for object in ["configmap/kubeadm-config", "daemonset/kube-proxy"] {
+        kubernetes::kubectl(n1, &["--namespace", "kube-system", "get", object])?;
+    }
+    Ok(())
+}
+
+/// Returns the operation.
+fn begin_three(fleet: &Fleet) -> Result<String> {
+    let three = kubernetes::file(fleet, "prod", &["n1", "n2", "n3"], &[], None)?;
+    let path = fleet.write_file("three.yaml", &three)?;
+    fleet.quorate(&["apply", "-f", &path, "--yes", "--no-wait"])?;
     let operations = fleet.json(&["operation", "list"])?;
-    let id = operations["operations"][0]["id"]
-        .as_str()
-        .context("no operation")?
-        .to_owned();
-    let watched = fleet.quorate_output(&["operation", "watch", &id], FORM)?;
-    ensure!(
-        watched.success(),
-        "{}{}\n{}",
-        watched.stdout,
-        watched.stderr,
-        fleet.journals()
-    );
-    held_voters(n1, &["n1", "n2", "n3"])?;
-    all_ready(&fleet, &["n1", "n2", "n3"])
+    let id = operations["operations"][0]["id"].as_str();
+    Ok(id.context("no operation")?.to_owned())
+}
+
+fn three_are_formed(fleet: &Fleet, operation: &str) -> Result<()> {
+    let watched = fleet.quorate_output(&["operation", "watch", operation], FORM)?;
+    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
+    all_ready(fleet, &["n1", "n2", "n3"])
 }
