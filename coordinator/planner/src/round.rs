@@ -3,6 +3,7 @@
 use crate::dead::{self, Dead};
 use crate::drill::{self, Drill, Exercise};
 use crate::facts::Facts;
+use crate::founding;
 use crate::intent::{Intent, NodeIntent, NodeName};
 use crate::leaving::{self, Departure};
 use crate::membership;
@@ -298,7 +299,16 @@ fn outcome(
 ) -> Outcome {
     let steps = side.iter().map(SideStep::kind);
     let mut work = steps.chain(facts.running.iter().map(|run| run.kind));
-    if work.any(of_file) || facts.change.is_some() {
+    if work.any(of_file) {
+        return Outcome::Working;
+    }
+    // All others wait for it, also a learner that holds the slot.
+    if let Some(founder) =
+        founding::unfinished(facts, intent).filter(|it| facts.failed(it).is_some())
+    {
+        return Outcome::Stuck(vec![founder]);
+    }
+    if facts.change.is_some() {
         return Outcome::Working;
     }
     let moves = match membership {

@@ -122,6 +122,10 @@ fn node_step(
         return None;
     }
     if intent.is_leaving(name) {
+        // Its successor gets no vote before.
+        if founding::unfinished(facts, intent).as_ref() == Some(name) {
+            return Some(SideStep::Finish { node: name.clone() });
+        }
         return node
             .balancer
             .then(|| balancer::step(facts, intent, name, ground.now))
@@ -186,7 +190,7 @@ fn member_step(
         return None; // its turn comes with the membership change
     }
     // The list is not known for a moment after each change: that makes no joiner of the founder.
-    if marks.finished && facts.members().is_empty() {
+    if (marks.finished || marks.founded) && facts.members().is_empty() {
         return None;
     }
     let from = authority_holder(facts, intent)?;
@@ -241,6 +245,10 @@ fn endpoint_serves(facts: &Facts, intent: &Intent) -> bool {
 
 /// A member through which the API can be used now.
 pub fn api_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
+    // Its API server may be ready, and lets no administrator in yet.
+    if founding::unfinished(facts, intent).is_some() {
+        return None;
+    }
     let can = |node: &&NodeIntent| {
         facts.node(&node.name).connected && serves(facts, intent, node) == Some(true)
     };

@@ -52,7 +52,7 @@ pub fn timeout_seconds(kind: StepKind) -> u32 {
         StepKind::StartMember => 60,
         StepKind::PromoteMember => 5,
         StepKind::RemoveMember => 20,
-        StepKind::Finish => 360,
+        StepKind::Finish => 480,
         StepKind::JoinWorker => 480,
         StepKind::ConfigureBalancer => 60,
         StepKind::ApplyManifests => MANIFEST_WAIT_SECONDS + 60,

@@ -58,7 +58,7 @@ impl ClusterLoop {
             again |= carrier.membership(&round.membership).await?;
         }
         for step in &round.side {
-            if view.begins() || (allowed_at_rest(step) && !is_cancelled(view, step)) {
+            if view.begins() || (allowed_at_rest(view, step) && !is_cancelled(view, step)) {
                 again |= carrier.side(step).await?;
             }
         }
@@ -154,8 +154,10 @@ fn is_cancelled(view: &View, step: &SideStep) -> bool {
 
 /// Load balancers follow their members, abandoned nodes and orphans are cleaned, dead ones dealt with, and those that were away while the cluster
 /// was stopped or started follow it, at any time.
-fn allowed_at_rest(step: &SideStep) -> bool {
+fn allowed_at_rest(view: &View, step: &SideStep) -> bool {
     match step {
+        // A change under way is brought to its end: a new voter has no API server without it, and a learner may wait for the founder's.
+        SideStep::Finish { .. } => view.record.spec.is_kubeadm(),
         SideStep::ConfigureBalancer { .. }
         | SideStep::Reset { .. }
         | SideStep::TaintNode { .. }
@@ -170,7 +172,6 @@ fn allowed_at_rest(step: &SideStep) -> bool {
         | SideStep::Install { .. }
         | SideStep::CreateAuthority { .. }
         | SideStep::Prepare { .. }
-        | SideStep::Finish { .. }
         | SideStep::JoinWorker { .. }
         | SideStep::ApplyManifests { .. }
         | SideStep::ConfigureNode { .. }

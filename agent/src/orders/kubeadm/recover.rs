@@ -7,6 +7,7 @@
 use super::config::Config;
 use super::etcd_pod::{self, Start};
 use super::layout::Layout;
+use super::phase::phase;
 use super::{claim, etcd_tool, member, ready, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient};
@@ -66,6 +67,14 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         member::healthy(context, &config).await?;
         stop::put_back(paths)?;
         context.say("starting the API server");
+        // A voter whose join was cut short has none yet.
+        if !Layout::of(paths)
+            .manifests()
+            .join("kube-apiserver.yaml")
+            .exists()
+        {
+            phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
+        }
         ready::api(context).await?;
         record(paths, recovery, Stage::Done)?;
     }

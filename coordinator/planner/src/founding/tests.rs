@@ -207,3 +207,51 @@ fn a_second_control_plane_learns_at_once_and_votes_when_the_first_is_finished() 
         Membership::Continue(MembershipStep::Promote { .. })
     ));
 }
+
+#[test]
+fn all_wait_for_a_founder_that_is_not_finished() {
+    let intent = Intent {
+        distribution: Distribution::Kubeadm,
+        manifests: Some(Digest("add-ons".into())),
+        ..intent(1)
+    };
+    let mut facts = healthy(1);
+    let founder = facts.nodes.get_mut(&name("n1")).expect("founder");
+    if let Observed::Known(marks) = &mut founder.marks {
+        (marks.finished, marks.founded, marks.authority) = (false, true, true);
+    }
+    let finish = [SideStep::Finish { node: name("n1") }];
+    assert_eq!(side::steps(&facts, &intent, NOW), finish, "no add-ons yet");
+
+    let mut replaced = intent.clone();
+    replaced.leaving = Some(crate::leaving::Leaving {
+        node: name("n1"),
+        identity: String::new(),
+        dead: false,
+        successor: Some(name("n2")),
+        without_storage: false,
+        drained: false,
+        stopped: false,
+        reset: false,
+        deleted: false,
+    });
+    assert_eq!(side::steps(&facts, &replaced, NOW), finish);
+
+    facts.change = Some(Change {
+        kind: ChangeKind::Join,
+        node: name("n2"),
+        peer_url: peer_url(2),
+        since: NOW,
+        started: true,
+    });
+    facts.troubles.push(crate::facts::Trouble {
+        subject: name("n1"),
+        kind: StepKind::Finish,
+        attempts: 1,
+        last_error: "unknown flag".into(),
+        retry_at: NOW,
+        permanent: true,
+    });
+    let outcome = crate::round::next(&facts, &intent, NOW).outcome;
+    assert_eq!(outcome, crate::round::Outcome::Stuck(vec![name("n1")]));
+}
