@@ -264,6 +264,7 @@ impl Ground<'_> {
     ) -> Action {
         match step {
             MembershipStep::Found { node } => Action::Init(Init {
+                until_etcd: true,
                 digest: wants::digest(&(&self.record.id, &node.0)).0,
             }),
             MembershipStep::Add {

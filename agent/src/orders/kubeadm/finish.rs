@@ -33,7 +33,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
 }
 
 /// Nothing in the cluster runs before its controllers do. Any earlier they would be refused their lease, and ask again seconds later.
-async fn first(context: &Context, config: &Config) -> Result<(), Problem> {
+pub async fn first(context: &Context, config: &Config) -> Result<(), Problem> {
     ready::answers(context).await?;
     kubelet::freshen(context).await?;
     start_controllers(context, config).await?;

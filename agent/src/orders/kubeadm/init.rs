@@ -4,7 +4,7 @@
 use super::config::Config;
 use super::layout::Layout;
 use super::phase::phase;
-use super::{claim, etcd_data, kubelet, member};
+use super::{claim, etcd_data, finish, kubelet, member};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::marks;
@@ -20,6 +20,9 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     let config = Config::build(context.cluster()?, context.node()?)?;
     start(context, &config).await?;
     member::healthy(context, &config).await?;
+    if !action.until_etcd {
+        finish::first(context, &config).await?;
+    }
     marks::update(&context.paths, |marks| marks.init = action.digest.clone())?;
     Ok(Outcome::done())
 }
