@@ -5,6 +5,7 @@
 use super::carry::{Carrier, ORDERS_TOGETHER};
 use super::cluster::{ClusterLoop, LoopEvent};
 use super::newcomer::Twins;
+use super::shared::Shared;
 use super::view::View;
 use crate::store::Transaction;
 use quorate_planner::facts::Running;
@@ -21,6 +22,8 @@ use std::time::Duration;
 pub(super) const ASKED_AT_ONCE: u32 = 16;
 /// Beyond an order's own time: the way there and back.
 pub(super) const ANSWER_MARGIN: Duration = Duration::from_secs(5);
+/// After that the member that was chosen may be the reason for the wait.
+const TURN_WITHIN: Duration = Duration::from_secs(30);
 /// Minting join material is a file read, or one API call.
 const EXPORT_SECONDS: u32 = 30;
 
@@ -39,7 +42,8 @@ impl fmt::Debug for Given {
     }
 }
 
-pub type SetUp = (SideStep, Result<Given, Problem>);
+/// None: nobody was asked, and a round decides anew.
+pub type SetUp = (SideStep, Option<Result<Given, Problem>>);
 
 impl Carrier<'_> {
     /// First the material from a member; the order itself follows when it has come.
@@ -74,10 +78,16 @@ impl ClusterLoop {
             }
         }));
         let (asking, inbox) = (Arc::clone(&self.asking), self.inbox.clone());
+        let shared = Arc::clone(&self.shared);
+        let (cluster, operation) = (self.cluster.clone(), self.operation.clone());
         self.shared.spawn(async move {
-            // Never closed.
-            let _turns = asking.acquire_many(turns).await;
-            let set_up = steps.into_iter().zip(ask.await).collect();
+            let turn = tokio::time::timeout(TURN_WITHIN, asking.acquire_many(turns)).await;
+            let answers = match turn.is_ok() && goes_on(&shared, &cluster) == Some(operation) {
+                true => ask.await,
+                false => Vec::new(),
+            };
+            let mut answers = answers.into_iter();
+            let set_up = steps.into_iter().map(|it| (it, answers.next())).collect();
             let _ = inbox.send(LoopEvent::SetUp(set_up)).await;
         });
     }
@@ -113,8 +123,9 @@ impl ClusterLoop {
         for (step, given) in came {
             let (_, subject) = step.nodes();
             let given = match given {
-                Ok(given) => std::mem::take(given),
-                Err(problem) => {
+                None => continue,
+                Some(Ok(given)) => std::mem::take(given),
+                Some(Err(problem)) => {
                     self.say(view, &subject.0, &format!("no join material: {problem}"));
                     self.trouble(step.kind(), subject, problem.to_string(), view.now);
                     continue;
@@ -135,6 +146,12 @@ impl ClusterLoop {
         }
         Ok(())
     }
+}
+
+/// The operation under way, unless it was cancelled.
+fn goes_on(shared: &Shared, cluster: &str) -> Option<String> {
+    let wish = shared.wish(cluster).ok()??;
+    shared.goes_on(&wish.record).ok()?
 }
 
 fn material(done: OrderDone) -> Result<Given, Problem> {
