@@ -7,9 +7,10 @@ use quorate_proto::v1::PlanRemovalResponse;
 
 impl Show for PlanRemovalResponse {
     fn table(&self, look: &Look) -> String {
+        let has_left = !self.successor.is_empty() && !self.names().contains(&self.node);
         // A member that is no node's has no certificate of ours.
         let besides = match self.member {
-            0 => "; then its certificate is taken back",
+            0 if !has_left => "; then its certificate is taken back",
             _ => "",
         };
         Outline {

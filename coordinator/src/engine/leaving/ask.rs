@@ -269,11 +269,7 @@ fn waits_already(
     };
     let (new, old) = (&known.config, &old.config);
     let roles = |it: &NodeConfig| (it.member, it.worker, it.load_balancer);
-    let agent = shared.agents.get(&new.name);
-    let marks = agent.and_then(|it| it.report.as_ref()?.marks.clone());
-    let joined = marks.is_some_and(|it| {
-        it.cluster_id == wish.id && !(it.finished.is_empty() && it.worker.is_empty())
-    });
+    let joined = successor::has_joined(shared, wish, &new.name);
     let moved = !request.address.is_empty() && request.address != new.address;
     if joined || moved || roles(new) != roles(old) {
         return Err(Problem::new(

@@ -9,9 +9,9 @@ use crate::engine::shared::Shared;
 use crate::engine::wants;
 use crate::store::{Entry, Kind, Prefix, Transaction};
 use quorate_planner::facts::Facts;
-use quorate_planner::intent::{Intent, NodeName};
+use quorate_planner::intent::Intent;
+use quorate_planner::predict;
 use quorate_planner::time::Time;
-use quorate_planner::{predict, side};
 use quorate_proto::v1::{ApplyResponse, PlanRemovalResponse, Problem, RemovalRequest};
 use std::sync::Arc;
 
@@ -31,17 +31,42 @@ pub fn awaited(shared: &Shared, request: &RemovalRequest) -> Result<Option<Await
         return Ok(None);
     };
     let entry = refuse::free_but_for(shared, &cluster, &request.successor)?;
+    let new = entry
+        .value
+        .spec
+        .node(&request.successor)
+        .map(|it| &it.config);
+    let Some(new) = new.filter(|it| !has_joined(shared, &entry.value, &it.name)) else {
+        return Ok(None);
+    };
+    if !request.address.is_empty() && request.address != new.address {
+        let what = format!("{} is to join as {} already", new.name, new.address);
+        let next = format!(
+            "leave the address out, or first: quorate node remove {}",
+            new.name
+        );
+        return Err(Problem::new("invalid-address", what)
+            .at(&request.address)
+            .next(next));
+    }
     let intent = wants::intent(&entry.value);
     let now = Time(shared.now_ms());
     let facts = current_facts(shared, &entry.value, &intent, now)?;
-    let successor = intent.node(&NodeName(request.successor.clone()));
-    let waits = successor.is_some_and(|node| !side::joined(&facts, node));
-    Ok(waits.then_some(Awaited {
+    Ok(Some(Awaited {
         entry,
         intent,
         facts,
         now,
     }))
+}
+
+/// By what it has reported last, however long ago.
+pub fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
+    let agent = shared.agents.get(node);
+    let marks = agent.and_then(|it| it.report.as_ref()?.marks.clone());
+    marks.is_some_and(|it| {
+        it.cluster_id == record.id && !(it.finished.is_empty() && it.worker.is_empty())
+    })
 }
 
 impl Awaited {

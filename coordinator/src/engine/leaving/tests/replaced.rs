@@ -125,9 +125,14 @@ async fn a_replacement_that_failed_half_way_goes_on_by_the_same_command() {
     assert_eq!(end(&engine, &operation).await.state.word(), "failed");
 
     world.state().nodes.get_mut("n4").expect("n4").unfit = false;
+    let elsewhere = engine
+        .remove_node(WHO, replacement("n1", "n4", "10.0.0.5"))
+        .await;
+    assert_eq!(elsewhere.expect_err("it has one").code, "invalid-address");
     let operation = begin(&engine, request.clone()).await;
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n2", "n3", "n4"]);
+    power_off(&world, "n4").await;
     let again = engine.remove_node(WHO, request).await;
     assert_eq!(again.expect_err("it is done").code, "not-found-node");
     engine.stop();
