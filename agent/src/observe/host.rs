@@ -63,6 +63,8 @@ pub async fn facts(paths: &Paths) -> HostFacts {
         disk_bytes: bytes(|disk| disk.blocks()),
         disk_free_bytes: bytes(|disk| disk.blocks_available()),
         versions: versions(paths).await,
+        product_uuid: text(paths, "/sys/class/dmi/id/product_uuid"),
+        mac_addresses: mac_addresses(paths),
         uptime_seconds: uptime(&text(paths, "/proc/uptime")),
     }
 }
@@ -158,6 +160,27 @@ fn addresses() -> Vec<String> {
         .collect()
 }
 
+/// Of interfaces with a device: those that pod networks make may be the same everywhere.
+fn mac_addresses(paths: &Paths) -> Vec<String> {
+    let interfaces = fs::read_dir(paths.at("/sys/class/net"))
+        .into_iter()
+        .flatten();
+    let found: BTreeSet<String> = interfaces
+        .flatten()
+        .map(|it| it.path())
+        .filter(|it| it.join("device").exists())
+        .filter_map(|it| {
+            Some(
+                fs::read_to_string(it.join("address"))
+                    .ok()?
+                    .trim()
+                    .to_owned(),
+            )
+        })
+        .collect();
+    found.into_iter().take(MAX_ADDRESSES).collect()
+}
+
 fn is_reachable(address: &IpAddr) -> bool {
     match address {
         IpAddr::V4(four) => !four.is_link_local() && !four.is_loopback(),
@@ -232,6 +255,21 @@ fn version_in(output: &str) -> Option<String> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn only_network_cards_tell_a_machine() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        for (file, text) in [
+            ("eth0/address", "52:54:00:00:00:01\n"),
+            ("eth0/device", ""),
+            ("cali1/address", "ee:ee:ee:ee:ee:ee\n"),
+        ] {
+            let file = paths.at("/sys/class/net").join(file);
+            crate::host::files::write_atomic(&file, text.as_bytes(), 0o644).unwrap();
+        }
+        assert_eq!(mac_addresses(&paths), ["52:54:00:00:00:01"]);
+    }
 
     #[test]
     fn versions_are_found_in_what_the_tools_print() {

@@ -133,6 +133,8 @@ pub(super) struct Twins<'a> {
 enum Identity<'a> {
     MachineId(&'a str),
     Hostname(&'a str),
+    ProductUuid(&'a str),
+    Mac(&'a str),
 }
 
 impl<'a> Twins<'a> {
@@ -176,9 +178,17 @@ impl<'a> Identity<'a> {
         let id = id.filter(|it| !NO_MACHINE_ID.contains(it));
         let name = host(agent).map(|it| it.hostname.as_str());
         let name = name.filter(|it| !it.is_empty());
-        [id.map(Self::MachineId), name.map(Self::Hostname)]
-            .into_iter()
-            .flatten()
+        let uuid = host(agent).map(|it| it.product_uuid.as_str());
+        let uuid = uuid.filter(|it| !it.is_empty());
+        let macs = host(agent).into_iter().flat_map(|it| &it.mac_addresses);
+        [
+            id.map(Self::MachineId),
+            name.map(Self::Hostname),
+            uuid.map(Self::ProductUuid),
+        ]
+        .into_iter()
+        .flatten()
+        .chain(macs.map(|it| Self::Mac(it)))
     }
 
     fn twice(&self, node: &str, other: &str) -> Finding {
@@ -199,12 +209,39 @@ impl<'a> Identity<'a> {
                     .next(format!("on {node}: hostnamectl hostname {node}"));
                 fatal("UniqueHostname", problem)
             }
+            Identity::ProductUuid(uuid) => {
+                let what = format!("{node} and {other} have the same product UUID, {uuid}");
+                let problem = Problem::new("product-uuid-twice", what)
+                    .at("/sys/class/dmi/id/product_uuid")
+                    .because(
+                        "they were cloned; storage drivers and some pod networks take them for one",
+                    )
+                    .next(format!("give {node} a UUID of its own in the hypervisor"));
+                warning("UniqueProductUuid", problem)
+            }
+            Identity::Mac(mac) => {
+                let what = format!("{node} and {other} have the same MAC address, {mac}");
+                let problem = Problem::new("mac-twice", what)
+                    .at("/sys/class/net")
+                    .because("they were cloned; on one network they get each other's packets")
+                    .next(format!(
+                        "give {node} one of its own, unless each card has a network to itself"
+                    ));
+                warning("UniqueMac", problem)
+            }
         }
     }
 }
 
 fn host(agent: &AgentState) -> Option<&HostFacts> {
     agent.report.as_ref()?.host.as_ref()
+}
+
+fn warning(name: &str, problem: Problem) -> Finding {
+    Finding {
+        severity: Severity::Warning as i32,
+        ..fatal(name, problem)
+    }
 }
 
 fn fatal(name: &str, problem: Problem) -> Finding {
@@ -261,6 +298,32 @@ mod tests {
             agents.remove("n2");
             assert_eq!(Twins::among(&agents).of("n1"), []);
         }
+    }
+
+    #[test]
+    fn cloned_hardware_is_warned_of() {
+        let clone = |name: &str| {
+            let host = HostFacts {
+                product_uuid: "u".into(),
+                mac_addresses: vec![name.into(), "shared".into()],
+                ..HostFacts::default()
+            };
+            let report = Some(Arc::new(NodeReport {
+                host: Some(host),
+                ..NodeReport::default()
+            }));
+            (
+                name.to_owned(),
+                AgentState {
+                    report,
+                    ..AgentState::default()
+                },
+            )
+        };
+        let found = Twins::among(&["n1", "n2"].map(clone).into()).of("n1");
+        let names: Vec<&str> = found.iter().map(|it| &*it.name).collect();
+        assert_eq!(names, ["UniqueProductUuid", "UniqueMac"]);
+        assert!(found.iter().all(|it| it.severity() == Severity::Warning));
     }
 
     #[test]

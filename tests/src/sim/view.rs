@@ -59,6 +59,7 @@ fn host(machine: &Machine) -> HostFacts {
             .map(|it| (it.to_owned(), VERSION.to_owned()))
             .into(),
         uptime_seconds: 100_000,
+        ..HostFacts::default()
     }
 }
 
