@@ -245,6 +245,10 @@ fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
         "the ghost was gone after {:.1} s",
         died.elapsed().as_secs_f64()
     );
+    eventually(power::SOON, "its Node to be gone", || {
+        let nodes = kubernetes::nodes(n1)?;
+        Ok(nodes.iter().all(|it| it.0 != joiner.name()).then_some(()))
+    })?;
     joiner.boot()?;
     three_are_formed(&fleet, &operation)
 }

@@ -47,6 +47,8 @@ pub struct Facts {
     pub change: Option<Change>,
     /// Nodes that may hold something of this cluster that is of no use any more: reset before anything else happens there, if they do.
     pub dirty: BTreeSet<NodeName>,
+    /// Those of them that have a Node object.
+    pub dirty_objects: BTreeSet<NodeName>,
     pub running: Named<Running>,
     pub troubles: Named<Trouble>,
     /// What the cluster's own objects hold, as a member read them last.

@@ -87,7 +87,7 @@ pub fn objects<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Nod
         .collect()
 }
 
-/// Deletions of Node objects that are due.
+/// Deletions of Node objects that are due, and of those that a dead join has left.
 pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     let due = objects(facts, intent, now)
         .into_iter()
@@ -96,8 +96,11 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
         !facts.is_running(StepKind::DeleteNode, name)
             && held_back(facts, StepKind::DeleteNode, name, now).is_none()
     };
+    // Up to 1.32 a joiner's kubelet calls the endpoint, and has registered before its etcd is added.
+    let given_up = |name: &&NodeName| facts.trouble(StepKind::AddMember, name).is_some();
     let names: Vec<&NodeName> = due
         .map(|(name, _)| name)
+        .chain(facts.dirty_objects.iter().filter(given_up))
         .filter(|name| may(name))
         .take(side::ORDERS_A_NODE)
         .collect();
@@ -111,7 +114,7 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     let step = |name: &NodeName| SideStep::DeleteNode {
         node: name.clone(),
         via: via.clone(),
-        unwritten: true,
+        unwritten: !facts.dirty_objects.contains(name),
     };
     names.into_iter().map(step).collect()
 }

@@ -128,6 +128,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
             .collect(),
         storage: sources.storage.clone(),
         armed: super::isolation::armed(sources.record, sources.intent),
+        dirty_objects: super::orphans::dirty_objects(sources),
         strangers: super::orphans::observe(sources, tracker),
     }
 }

@@ -27,12 +27,7 @@ pub const KIND: &str = "member-remove";
 
 /// From the newest list of Node objects. While nobody lists them nothing is known, and nothing new either.
 pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeName, Stranger> {
-    let lists = sources.intent.members().filter_map(|node| {
-        let agent = sources.agents.get(&node.name.0)?;
-        let kube = fresh_report(sources, agent)?.kube.as_ref()?;
-        kube.nodes_known.then_some((agent.reported_ms, &kube.nodes))
-    });
-    let Some((_, list)) = lists.max_by_key(|(reported_ms, _)| *reported_ms) else {
+    let Some(list) = node_objects(sources) else {
         return BTreeMap::new();
     };
     let of_nobody = |node: &&KubeNode| sources.intent.node(&NodeName(node.name.clone())).is_none();
@@ -52,6 +47,27 @@ pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeNam
         .iter()
         .map(|(name, node)| (name.clone(), stranger(name, node)))
         .collect()
+}
+
+/// Nodes that are to be reset, and have a Node object.
+pub fn dirty_objects(sources: &Sources<'_>) -> BTreeSet<NodeName> {
+    let names = node_objects(sources)
+        .into_iter()
+        .flatten()
+        .map(|it| &it.name);
+    let dirty = names.filter(|it| sources.record.dirty.contains(*it));
+    dirty.cloned().map(NodeName).collect()
+}
+
+/// The newest list that a control plane has told.
+fn node_objects<'a>(sources: &Sources<'a>) -> Option<&'a [KubeNode]> {
+    let lists = sources.intent.members().filter_map(|node| {
+        let agent = sources.agents.get(&node.name.0)?;
+        let kube = fresh_report(sources, agent)?.kube.as_ref()?;
+        kube.nodes_known.then_some((agent.reported_ms, &kube.nodes))
+    });
+    let (_, newest) = lists.max_by_key(|(reported_ms, _)| *reported_ms)?;
+    Some(newest)
 }
 
 /// In `quorate status` and `quorate check`: what is there, what becomes of it, and the command.

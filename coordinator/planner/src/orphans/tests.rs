@@ -381,3 +381,25 @@ fn node_objects_of_no_node() {
         assert_eq!(steps(&facts, &wish, NOW), [], "no API server answers");
     }
 }
+
+#[test]
+fn a_dead_join_leaves_no_node_object() {
+    let (mut facts, mut intent) = (crate::fixtures::healthy(2), crate::fixtures::intent(3));
+    intent.distribution = Distribution::Kubeadm;
+    facts.dirty_objects.insert(name("n3"));
+    assert_eq!(steps(&facts, &intent, NOW), [], "reset for another reason");
+    facts.troubles.push(crate::facts::Trouble {
+        subject: name("n3"),
+        kind: StepKind::AddMember,
+        attempts: 1,
+        last_error: "it fell silent".into(),
+        retry_at: NOW,
+        permanent: false,
+    });
+    let deletion = SideStep::DeleteNode {
+        node: name("n3"),
+        via: name("n1"),
+        unwritten: false,
+    };
+    assert_eq!(steps(&facts, &intent, NOW), [deletion]);
+}
