@@ -20,6 +20,7 @@ const BALANCERS: [&str; 2] = ["lb1", "lb2"];
 /// A kubelet's and kube-proxy's reconnecting, after they were told to.
 const RECONNECT: Duration = Duration::from_secs(60);
 const JOIN: Duration = Duration::from_secs(180);
+const JOIN_LINE: [&str; 4] = ["kubeadm", "token", "create", "--print-join-command"];
 
 #[test]
 fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
@@ -43,6 +44,7 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
     };
     fleet.apply(&file(&own, &["w1"], &[])?, FORM)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1"])?;
+    let handed_out = n1.ok(JOIN_LINE)?;
     let access = Access::kubernetes(n1)?;
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(&own))?;
     fleet.apply(&file(&own, &["w1"], &BALANCERS)?, FORM)?;
@@ -82,7 +84,8 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
 
     // What joins now is told the new endpoint: by quorate, and by kubeadm itself.
     fleet.apply(&file(&lb2, &["w1", "w2"], &BALANCERS)?, FORM)?;
-    join_by_hand(&fleet, &folder, &lb2)?;
+    let reissued = handed_out.replace(&own.to_string(), &lb2.to_string());
+    join_by_hand(&fleet, &folder, &lb2, &reissued)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1", "w2", "w3"])?;
     approved(n1, &["n1", "n2", "n3", "w1", "w2"])
 }
@@ -193,12 +196,29 @@ fn callers(node: &Host, target: &Target) -> Result<String> {
 }
 
 /// An administrator's fresh machine, with the line that kubeadm prints.
-fn join_by_hand(fleet: &Fleet, folder: &std::path::Path, endpoint: &Target) -> Result<()> {
+fn join_by_hand(
+    fleet: &Fleet,
+    folder: &std::path::Path,
+    endpoint: &Target,
+    reissued: &str,
+) -> Result<()> {
     let host = fleet.lab.host("w3")?;
     by_hand::prepare_worker(&host, folder)?;
-    let line = fleet
-        .node("n1")?
-        .ok(["kubeadm", "token", "create", "--print-join-command"])?;
+    let shown = endpoint::show(fleet, CLUSTER)?.to_string();
+    ensure!(
+        shown.contains(&format!("kubeadm join {endpoint}")),
+        "{shown}"
+    );
+    // It finds the cluster, proves it and reads its configuration.
+    let trial = [
+        "kubeadm",
+        "join",
+        "phase",
+        "preflight",
+        "--ignore-preflight-errors=SystemVerification",
+    ];
+    host.ok(trial.into_iter().chain(reissued.split_whitespace().skip(2)))?;
+    let line = fleet.node("n1")?.ok(JOIN_LINE)?;
     ensure!(
         line.contains(&endpoint.to_string()),
         "it names another endpoint: {line}"

@@ -1,8 +1,9 @@
 //! Lines for `kubeadm join` that people were given: each names the address that was the endpoint when it was printed. quorate cannot
-//! change them; it says which tokens they have, and how to come by new ones.
+//! change them; it says which tokens they have, and how they read now. Their secrets it never sees.
 
 use crate::engine::agents::AgentState;
 use crate::engine::records::ClusterRecord;
+use crate::engine::wants;
 use quorate_proto::v1::EndpointCarrier;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,14 @@ fn of_before(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
     alive.intersection(&record.join_tokens).cloned().collect()
 }
 
+/// Their tokens sign the new cluster-info, and the authority is the same.
+fn reissued(record: &ClusterRecord) -> String {
+    let endpoint = wants::address(record.spec.cluster.endpoint.as_ref());
+    format!(
+        "begin them with `kubeadm join {endpoint}`, the rest holds; or on a control plane: {NEW_LINE}"
+    )
+}
+
 pub fn carriers(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
@@ -37,7 +46,7 @@ pub fn carriers(
         place: format!("join lines with the token {token}"),
         value: "an earlier endpoint".into(),
         state: "outside".into(),
-        next: format!("on a control plane: {NEW_LINE}, and kubeadm token delete {token}"),
+        next: reissued(record),
         ..EndpointCarrier::default()
     };
     tokens.map(carrier).collect()
@@ -48,8 +57,9 @@ pub fn farewell(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -
     let tokens = of_before(record, agents);
     (!tokens.is_empty()).then(|| {
         format!(
-            "join lines with the tokens {} name the address that goes; for new ones, on a control plane: {NEW_LINE}",
-            tokens.join(", ")
+            "join lines with the tokens {} name the address that goes; {}",
+            tokens.join(", "),
+            reissued(record)
         )
     })
 }
