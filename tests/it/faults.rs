@@ -169,12 +169,13 @@ fn left_with_ctrl_c(fleet: &Fleet, operation: &str) -> Result<()> {
     Ok(())
 }
 
-/// Two rows of the matrix: a cluster is formed by a coordinator that dies again and again, each time three writes later than before, and
-/// grows by orders that come thrice and out of order. `tests/run faults --only "killed at every sync"` has it die at each write.
+/// Three rows of the matrix: a cluster is formed by a coordinator that dies again and again, each time three writes later than before,
+/// grows by orders that come thrice and out of order, and moves its endpoint by a coordinator that dies at each write.
 #[test]
 fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
     faults::some(&[
         Place::new(Strike::CoordinatorKilledAtSyncs, Operation::Form, 3),
         Place::new(Strike::OrdersMangled, Operation::Join, 1),
+        Place::new(Strike::CoordinatorKilledAtSyncs, Operation::Rotate, 1),
     ])
 }

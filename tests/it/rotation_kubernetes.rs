@@ -70,6 +70,8 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
         load.answered(SOME, ANSWERED)?;
         println!("{from} -> {to}: {}", load.counts());
         unharmed(&load.counts(), SOME)?;
+        // The first move met API servers that handshakes had swamped. With fewer, two cores keep up with the rate.
+        load.handshake_every(10.try_into()?);
     }
     let counts = load.finish()?;
     println!("{counts}");
@@ -87,7 +89,47 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
     let reissued = handed_out.replace(&own.to_string(), &lb2.to_string());
     join_by_hand(&fleet, &folder, &lb2, &reissued)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1", "w2", "w3"])?;
-    approved(n1, &["n1", "n2", "n3", "w1", "w2"])
+    approved(n1, &["n1", "n2", "n3", "w1", "w2"])?;
+    // Nobody would bring it along.
+    kubernetes::kubectl(n1, &["delete", "node", "w3"])?;
+    stray_is_repaired(&fleet, &lb1, &lb2)?;
+    from_name_to_name(&fleet, &access, &lb2)
+}
+
+fn stray_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Result<()> {
+    const FILE: &str = "/etc/kubernetes/kubelet.conf";
+    let w1 = fleet.node("w1")?;
+    let right = w1.read_text(FILE)?;
+    w1.write(
+        FILE,
+        right.replace(&now.to_string(), &old.to_string()),
+        0o600,
+    )?;
+    eventually(RECONNECT, "the stray to be noticed", || {
+        Ok(endpoint::in_line(&endpoint::show(fleet, CLUSTER)?, now).err())
+    })?;
+    endpoint::change(fleet, CLUSTER, &["repair"])?;
+    ensure!(w1.read_text(FILE)? == right, "w1's kubelet.conf");
+    Ok(())
+}
+
+fn from_name_to_name(fleet: &Fleet, access: &Access, from: &Target) -> Result<()> {
+    let one = Target::name("one.lab", 7443, fleet.node("lb1")?);
+    let two = Target::name("two.lab", 8443, fleet.node("lb2")?);
+    let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(from))?;
+    for (from, to) in [(from, &one), (&one, &two)] {
+        fleet.lab.alias(&to.host, &[to.at])?;
+        rotate(fleet, access, &load, from, to)?;
+    }
+    let at = SocketAddr::from((fleet.node("n3")?.ip(), access.port()));
+    for (change, served) in [("--add", true), ("--drop", false)] {
+        certificates::change(fleet, &["set-names", change, "more.lab"])?;
+        ensure!(
+            serves_as(&fleet.lab, access, at, "more.lab")? == served,
+            "{change}"
+        );
+    }
+    unharmed(&load.finish()?, SOME)
 }
 
 /// Rollbacks, deaths, an absent control plane, and a name with another port: the etcd distribution's tests, on real Kubernetes.
