@@ -115,6 +115,9 @@ fn three_control_planes_a_worker_and_a_load_balancer() -> Result<()> {
         labels("n2")
     );
     ensure!(labels("w1")["tier"] == "app", "{}", labels("w1"));
+    let taints = ["get", "node", "w1", "-o", "jsonpath={.spec.taints[*].key}"];
+    let taints = kubernetes::kubectl(fleet.node("n2")?, &taints)?;
+    ensure!(taints.contains("tier"), "{taints}");
     users_wishes(&fleet, &["n1", "n2", "n3"])?;
     etcd_needs_its_data(&fleet, &["n1", "n2", "n3"])?;
     secrets::stay_where_they_belong(&fleet)?;

@@ -173,7 +173,7 @@ pub fn file_at(
         text.push_str(&node(
             fleet.node(worker)?,
             "worker",
-            ", labels: {tier: app}",
+            ", labels: {tier: app}, taints: [{key: tier, effect: PreferNoSchedule}]",
         ));
     }
     for balancer in balancers {

@@ -254,3 +254,21 @@ async fn a_restored_coordinator_recovers_without_a_founder_that_is_gone() {
     assert_eq!(ended.state.word(), "done", "{:?}", ended.problem);
     assert_eq!(voters(&world), ["n3"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_warns_of_even_voters_and_of_a_zone_with_half_of_them() {
+    let world = World::new(&["n1", "n2", "n3", "n4"]);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let zoned =
+        |text: String, zone| text.replacen("[etcd]}", &format!("[etcd], zone: {zone}}}"), 1);
+    let request = PlanRequest {
+        file: ["a", "a", "b", "c"].into_iter().fold(file(4, false), zoned),
+        ..PlanRequest::default()
+    };
+    let plan = engine.plan("admin/test", request).await.expect("plan");
+    let kept: Vec<bool> = plan.zones.iter().map(|it| it.quorum_kept).collect();
+    assert_eq!(kept, [false, true, true]);
+    let said = plan.warnings.join("; ");
+    assert!(said.contains("4 tolerate 1, and 3 tolerate 1"), "{said}");
+    assert!(said.contains("zone a would leave 2 of 4 voters"), "{said}");
+}

@@ -354,3 +354,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn kubernetes_is_taken_from_1_31_on() {
+    for (version, taken) in [("v1.30.9", false), ("v1.31.0", true)] {
+        let file = json!({"name": "c", "distribution": "kubeadm", "version": version, "nodes": [good()["nodes"][1]]});
+        let resolved = resolve(&file.to_string(), &BTreeMap::new(), &|_| None);
+        assert_eq!(resolved.is_ok(), taken, "{version}");
+    }
+}
