@@ -18,8 +18,9 @@ const MAX_NAME: usize = 63;
 /// Of checks without TLS. HAProxy gives a check as long to connect as it waits between two, and the kernel answers at once.
 const PLAIN_PACE: &str = "inter 500ms fall 2";
 /// The handshake counts as connecting, and a busy API server takes half a second for it: taken for down it would lose all its clients,
-/// whose new handshakes then swamp the next. One that refuses is out within 1.5 s, a silent machine within 4.5 s.
-const TLS_PACE: &str = "inter 1s fastinter 250ms downinter 500ms fall 3";
+/// whose new handshakes then swamp the next. It also repeats its last word on etcd for a second, which three checks have to outlast.
+/// One that refuses is out within 2.2 s, a silent machine within 5.2 s.
+const TLS_PACE: &str = "inter 1s fastinter 600ms downinter 500ms fall 3";
 
 /// Connections may idle: clients of Kubernetes and etcd watch for hours. A process that a reload has replaced ends after half an hour,
 /// whatever it still carries, so that many reloads do not add up.
