@@ -35,6 +35,8 @@ fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
 
     // The founder, which leads etcd too.
     lead(&fleet, "n1")?;
+    // With more, two cores send less than half of the requests that are to meet the moment of the hand-over.
+    load.handshake_every(10.try_into()?);
     load.at_rate(DENSE);
     let output = done(&fleet, &["remove", "n1", "--verbose"])?;
     load.at_rate(RATE);
