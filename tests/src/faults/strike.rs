@@ -206,7 +206,7 @@ impl Strike {
         match self {
             Strike::CoordinatorKilled => done(kill(coordinator, COORDINATOR)),
             Strike::CoordinatorKilledAtSyncs => {
-                Struck::begin(coordinator, COORDINATOR, "fsync", step)
+                Struck::begin(coordinator, COORDINATOR, "fsync,fdatasync", step)
             }
             Strike::CoordinatorKilledInWrites => {
                 Struck::begin(coordinator, COORDINATOR, "pwrite64", step)
