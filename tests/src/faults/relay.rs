@@ -168,6 +168,5 @@ fn lead(fleet: &Fleet, to: impl Fn(u16) -> (String, u16) + Sync) -> Result<()> {
             .into_iter()
             .try_for_each(|task| task.join().unwrap_or_else(|_| bail!("leading panicked")))
     })?;
-    let mut nodes = fleet.nodes.iter();
-    nodes.try_for_each(|node| fleet.wait_connected(node.name()))
+    fleet.wait_none_lost()
 }

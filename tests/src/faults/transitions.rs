@@ -70,7 +70,7 @@ impl Struck {
                     scene.fleet.quorate(&["nodes"]).map(Some)
                 })?;
             } else {
-                scene.fleet.wait_connected(host.name())?;
+                scene.fleet.wait_none_lost()?;
             }
             let deaths = lives.trim().parse::<usize>()?;
             ensure!(deaths >= DEATHS, "it died {deaths} times only");

@@ -82,9 +82,7 @@ impl Twin {
         let nodes = nodes["nodes"].as_array().context("no nodes")?;
         let at_it: Vec<_> = nodes.iter().filter(|it| it["connected"] == true).collect();
         ensure!(at_it.is_empty(), "nodes at the copy: {at_it:?}");
-        for node in &scene.fleet.nodes {
-            scene.fleet.wait_connected(node.name())?;
-        }
+        scene.fleet.wait_none_lost()?;
         Ok("the copy stepped back".to_owned())
     }
 }

@@ -131,6 +131,16 @@ impl Fleet {
         )
     }
 
+    /// All but those that have left, and were revoked for it.
+    pub fn wait_none_lost(&self) -> Result<()> {
+        eventually(Duration::from_secs(60), "all nodes to be connected", || {
+            let lost = self.json(&["nodes", "--state", "lost"])?;
+            let lost = lost["nodes"].as_array().context("no nodes")?;
+            ensure!(lost.is_empty(), "{lost:?}");
+            Ok(Some(()))
+        })
+    }
+
     /// Its power goes after its agent has said goodbye, for who has no need to see that silence is noticed: that takes half a minute.
     pub fn dies_with_a_word(&self, host: &Host) -> Result<()> {
         host.ok(["systemctl", "stop", "quorate-agent"])?;
