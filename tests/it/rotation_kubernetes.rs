@@ -70,7 +70,7 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
         load.answered(SOME, ANSWERED)?;
         println!("{from} -> {to}: {}", load.counts());
         unharmed(&load.counts(), SOME)?;
-        // The first move met API servers that handshakes had swamped. With fewer, two cores keep up with the rate.
+        // The first move met API servers that handshakes had swamped. With fewer, two cores come near the rate.
         load.handshake_every(10.try_into()?);
     }
     let counts = load.finish()?;

@@ -52,6 +52,7 @@ impl Bed {
                 let text =
                     kubernetes::file_at(&fleet, CLUSTER, Some(&lb1), &MEMBERS, &[], &BALANCERS)?;
                 fleet.apply(&text, FORM)?;
+                has_started(fleet.node("n1")?)?;
                 let access = Access::kubernetes(fleet.node("n1")?)?;
                 (fleet, access)
             }
@@ -98,6 +99,15 @@ impl Bed {
             false => etcd::etcdctl(member, None, &["endpoint", "health"]).map(|_| true),
         }
     }
+}
+
+/// Controllers and DNS of a cluster that was formed a moment ago still start, which is no part of a rotation.
+fn has_started(member: &Host) -> Result<()> {
+    eventually(FORM, "all pods to be ready", || {
+        let listed = kubernetes::kubectl(member, &["get", "pods", "-A", "--no-headers"])?;
+        let all_there = listed.matches("kube-scheduler-").count() == MEMBERS.len();
+        Ok((all_there && !listed.contains(" 0/")).then_some(()))
+    })
 }
 
 pub fn measure(folder: Option<&Path>, handshake_every: NonZeroUsize) -> Result<Vec<Moved>> {
