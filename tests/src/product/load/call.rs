@@ -130,7 +130,7 @@ impl Caller {
                 .send_request(self.watch_request())
                 .await
                 .map_err(broken)?;
-            expect_ok(response.status())?;
+            expect_ok(&response)?;
             Ok(response)
         };
         within(open).await
@@ -275,7 +275,7 @@ fn was_too_late(error: &hyper::Error) -> bool {
 }
 
 async fn answered(response: Response<Incoming>) -> Result<(), Failure> {
-    expect_ok(response.status())?;
+    expect_ok(&response)?;
     let grpc = response
         .headers()
         .get("content-type")
@@ -303,10 +303,13 @@ fn grpc_status(headers: &HeaderMap) -> Option<String> {
     })
 }
 
-fn expect_ok(status: StatusCode) -> Result<(), Failure> {
-    match status {
+fn expect_ok<B>(response: &Response<B>) -> Result<(), Failure> {
+    let again = response.headers().contains_key(http::header::RETRY_AFTER);
+    match response.status() {
         StatusCode::OK | StatusCode::CREATED => Ok(()),
         StatusCode::TOO_MANY_REQUESTS => Err(Failure::Busy),
+        // An API server that ends has done nothing of it. client-go asks again by itself, whatever the verb.
+        StatusCode::SERVICE_UNAVAILABLE if again => Err(Failure::Busy),
         other => Err(Failure::Other(other.to_string())),
     }
 }
@@ -352,6 +355,15 @@ fn framed(message: &[u8]) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unavailable_is_a_failure_unless_it_says_when_to_come_again() {
+        let unavailable = || Response::builder().status(503);
+        let bare = unavailable().body(()).unwrap();
+        assert!(matches!(expect_ok(&bare), Err(Failure::Other(_))));
+        let ending = unavailable().header("retry-after", "1").body(()).unwrap();
+        assert!(matches!(expect_ok(&ending), Err(Failure::Busy)));
+    }
 
     #[test]
     fn messages_as_etcd_reads_them() {

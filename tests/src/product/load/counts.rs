@@ -18,7 +18,7 @@ pub struct Counts {
     pub handshakes: u64,
     /// Not sent at all, as too many were not answered yet.
     pub skipped: u64,
-    /// Told to come again later, which they did: the machine is too small for the rate.
+    /// Told to come again later, which they did: the machine is too small for the rate, or that API server ends.
     pub put_off: u64,
     /// Ended though nobody asked for it.
     pub watches_ended: u64,
@@ -64,7 +64,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Tls(what) => write!(f, "TLS: {what}"),
-            Failure::Busy => f.write_str("too many requests"),
+            Failure::Busy => f.write_str("told to come again"),
             Failure::Other(what) => f.write_str(what),
         }
     }
