@@ -12,6 +12,8 @@ pub const DAEMON_SET: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/ku
 pub const PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-proxy";
 /// On the pod's template and so on each pod: the endpoint that it was started for.
 pub const ANNOTATION: &str = "quorate.dev/endpoint";
+/// What kOps, EKS and GKE give it.
+const CPU_REQUEST: &str = "100m";
 const KEY: &str = "kubeconfig.conf";
 /// kubeadm's mark of a configuration that it made itself and may make anew at an upgrade.
 const HASH: &str = "kubeadm.kubernetes.io/component-config.hash";
@@ -57,6 +59,24 @@ pub fn template(daemon_set: &Value) -> &str {
 
 pub fn template_patch(endpoint: &str) -> Value {
     json!({"spec": {"template": {"metadata": {"annotations": {ANNOTATION: endpoint}}}}})
+}
+
+/// kubeadm asks for no processor time, so kube-proxy gets what everybody else leaves: on a busy node it takes seconds to start, and to
+/// learn that an API server has gone. None: somebody has said what it is to get.
+pub fn request_patch(daemon_set: &Value) -> Option<Value> {
+    let mut containers = daemon_set["spec"]["template"]["spec"]["containers"].clone();
+    let container = containers.get_mut(0)?.as_object_mut()?;
+    if container
+        .get("resources")
+        .is_some_and(|it| *it != json!({}))
+    {
+        return None;
+    }
+    container.insert(
+        "resources".into(),
+        json!({"requests": {"cpu": CPU_REQUEST}}),
+    );
+    Some(json!({"spec": {"template": {"spec": {"containers": containers}}}}))
 }
 
 /// One pod, as far as a restart needs to know it.
@@ -137,6 +157,22 @@ users:
             "metadata": {"resourceVersion": "3", "annotations": {HASH: mark}},
             "data": {"kubeconfig.conf": CONF, "config.conf": "mode: nftables\n"},
         })
+    }
+
+    #[test]
+    fn it_gets_a_share_of_the_processor_unless_it_has_one() {
+        let with = |resources: Value| {
+            let container = json!({"name": "kube-proxy", "image": "i", "resources": resources});
+            json!({"spec": {"template": {"spec": {"containers": [container]}}}})
+        };
+        let given = with(json!({"requests": {"cpu": "100m"}}));
+        assert_eq!(request_patch(&with(json!({}))), Some(given.clone()));
+        assert_eq!(request_patch(&given), None);
+        assert_eq!(
+            request_patch(&with(json!({"limits": {"cpu": "50m"}}))),
+            None
+        );
+        assert_eq!(request_patch(&Value::Null), None);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::host::files;
 use crate::kube::api::{self, Api};
 use crate::kube::http::authority;
 use crate::kube::kubeconfig::{Kubeconfig, with_server};
+use crate::kube::objects::kube_proxy;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -38,11 +39,21 @@ async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
         ready::registered(context).await?;
         phase(context, &["upload-config", "all"], &text).await
     };
-    tokio::try_join!(node, phase(context, &["addon", "all"], &text))?;
+    tokio::try_join!(node, addons(context, &text))?;
     if !config.has_user_tokens() {
         Api::new(&context.paths)?
             .delete(&token.secret_path())
             .await?;
+    }
+    Ok(())
+}
+
+async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
+    phase(context, &["addon", "all"], config).await?;
+    let mut api = Api::new(&context.paths)?;
+    let made = api.get(kube_proxy::DAEMON_SET).await?;
+    if let Some(patch) = made.as_ref().and_then(kube_proxy::request_patch) {
+        api.merge(kube_proxy::DAEMON_SET, &patch).await?;
     }
     Ok(())
 }
