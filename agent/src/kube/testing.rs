@@ -131,7 +131,9 @@ async fn answer(
 ) -> Result<Response<Full<Bytes>>, hyper::Error> {
     let (method, path) = (request.method().clone(), request.uri().to_string());
     // Its memory is never behind.
-    let path = path.replace("&resourceVersion=0", "");
+    let path = path
+        .replace("&resourceVersion=0", "")
+        .replace("?resourceVersion=0", "");
     let body = request.into_body().collect().await?.to_bytes();
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let mut objects = objects.lock().expect("lock");

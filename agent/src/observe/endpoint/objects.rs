@@ -23,7 +23,7 @@ const QUICK_MS: u32 = 5_000;
 /// At work they are read for at most this part of the time: the list of kube-proxy's pods is as long
 /// as the cluster is large.
 const SHARE: u32 = 4;
-/// They are nine calls, and only an endpoint that moves waits for them: API servers that start have better things to do.
+/// They are nine calls, and API servers that start or are busy have better things to do. After an order that writes them they are read at once.
 const KEPT_AT_WORK: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -84,12 +84,11 @@ impl Objects {
 
 /// Whoever waits for what an order has changed on this node is not kept waiting for them: the next report reads them again.
 fn is_fresh(kept: &Kept, pace: &Pace, changed: Changed) -> bool {
-    let least = match pace.watch.is_empty() {
-        true => KEPT_AT_WORK,
-        false => Duration::ZERO,
-    };
     let kept_for = match pace.report_ms < QUICK_MS && changed != Changed::Node {
-        true => kept.took.saturating_mul(SHARE).clamp(least, KEPT_AT_REST),
+        true => kept
+            .took
+            .saturating_mul(SHARE)
+            .clamp(KEPT_AT_WORK, KEPT_AT_REST),
         false => KEPT_AT_REST,
     };
     kept.began.elapsed() < kept_for.saturating_add(kept.took)
@@ -106,36 +105,46 @@ impl Kept {
     }
 }
 
+/// In three strands: a rotation waits for it three times, and a busy API server takes a tenth of a second for each call.
 async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
-    let mut api = Api::new(paths)?;
     let mut view = ClusterObjects::default();
-    if let Some(object) = api.get(kubeadm_config::PATH).await? {
-        let config = kubeadm_config::read(&object)?;
-        view.kubeadm_endpoint = config.endpoint;
-        view.kubeadm_names = config.names;
-    }
-    if let Some(info) = api.get(cluster_info::PATH).await? {
-        let list = api.get(TOKENS).await?.unwrap_or_default();
-        view.info_endpoint = text(cluster_info::endpoint(&info));
-        view.info_signed = is_signed(&info, &list);
-        view.join_tokens = tokens::joining(&list, Timestamp::now());
-    }
-    if let Some(object) = api.get(kube_proxy::PATH).await? {
-        view.proxy_endpoint = text(kube_proxy::endpoint(&object));
-        let list = cached(kube_proxy::PODS);
-        let pods = kube_proxy::pods(&api.get(&list).await?.unwrap_or_default());
-        view.proxies = kube_proxy::ready_by_node(&pods);
-    }
-    for path in outside::PATHS {
-        if let Some(object) = api.get(&cached(path)).await? {
-            view.outside.extend(outside::find(path, &object));
+    let of_joiners = async {
+        let mut api = Api::new(paths)?;
+        if let Some(info) = api.get(cluster_info::PATH).await? {
+            let list = api.get(TOKENS).await?.unwrap_or_default();
+            view.info_endpoint = text(cluster_info::endpoint(&info));
+            view.info_signed = is_signed(&info, &list);
+            view.join_tokens = tokens::joining(&list, Timestamp::now());
         }
-    }
-    let requests = api
-        .get(&cached(serving_requests::LIST))
-        .await?
-        .unwrap_or_default();
-    view.serving_requests = serving_requests::nodes(&requests);
+        Ok::<(), Problem>(())
+    };
+    let of_nodes = async {
+        let mut api = Api::new(paths)?;
+        if let Some(object) = api.get(kube_proxy::PATH).await? {
+            view.proxy_endpoint = text(kube_proxy::endpoint(&object));
+            let list = cached(kube_proxy::PODS);
+            let pods = kube_proxy::pods(&api.get(&list).await?.unwrap_or_default());
+            view.proxies = kube_proxy::ready_by_node(&pods);
+        }
+        let requests = api.get(&cached(serving_requests::LIST)).await?;
+        view.serving_requests = serving_requests::nodes(&requests.unwrap_or_default());
+        Ok(())
+    };
+    let settings = async {
+        let mut api = Api::new(paths)?;
+        if let Some(object) = api.get(kubeadm_config::PATH).await? {
+            let config = kubeadm_config::read(&object)?;
+            view.kubeadm_endpoint = config.endpoint;
+            view.kubeadm_names = config.names;
+        }
+        for path in outside::PATHS {
+            if let Some(object) = api.get(&cached(path)).await? {
+                view.outside.extend(outside::find(path, &object));
+            }
+        }
+        Ok(())
+    };
+    tokio::try_join!(of_joiners, of_nodes, settings)?;
     Ok(view)
 }
 
@@ -159,8 +168,9 @@ mod tests {
         let now = Instant::now();
         for (age, took_ms, report_ms, fresh) in [
             (0, 20, 500, true),
-            (1, 20, 500, false),
-            (1, 400, 500, true),
+            (1, 20, 500, true),
+            (3, 20, 500, false),
+            (3, 900, 500, true),
             (3, 400, 500, false),
             (3, 20, 15_000, true),
             (59, 20, 15_000, true),
@@ -177,7 +187,6 @@ mod tests {
             };
             let pace = Pace {
                 report_ms,
-                watch: vec![Default::default()],
                 ..Pace::default()
             };
             assert_eq!(
@@ -185,11 +194,6 @@ mod tests {
                 fresh,
                 "{age} s, {took_ms}, {report_ms}"
             );
-            let stays = Pace {
-                watch: Vec::new(),
-                ..pace.clone()
-            };
-            assert_eq!(is_fresh(&kept, &stays, Changed::Nothing), fresh || age < 2);
             let after_order = is_fresh(&kept, &pace, Changed::Node);
             assert!(after_order || age > 60, "{age} s, after an order");
             let told = u64::from(kept.told().age_ms);

@@ -33,10 +33,13 @@ pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
         api.merge(DAEMON_SET, &patch).await?;
     }
     noticed(context, &mut api, &wanted).await?;
-    let present = api.get(PODS).await?.unwrap_or_default();
+    let strays = match order.strays.is_empty() {
+        true => BTreeSet::new(),
+        false => on(&api.get(PODS).await?.unwrap_or_default(), &order.strays),
+    };
     let wanted = Wanted {
         endpoint: wanted,
-        strays: on(&present, &order.strays),
+        strays,
     };
     replaced(context, &mut api, &wanted, &order.nodes).await?;
     Ok(Outcome::done())
@@ -70,7 +73,7 @@ async fn noticed(context: &Context, api: &mut Api, wanted: &str) -> Result<(), P
         "the controller of kube-proxy",
         NOTICED_WITHIN,
         async || {
-            let present = api.get(DAEMON_SET).await?.unwrap_or_default();
+            let present = api.get(&cached(DAEMON_SET)).await?.unwrap_or_default();
             let seen = present["status"]["observedGeneration"].as_i64();
             let current = present["metadata"]["generation"].as_i64();
             match kube_proxy::template(&present) == wanted && seen >= current {
