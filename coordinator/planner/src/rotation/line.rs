@@ -11,6 +11,10 @@ use std::collections::BTreeSet;
 
 /// Kubelets that are restarted at once: a fault in the new address shows on few nodes before it is on all.
 pub const WORKERS_AT_ONCE: usize = 10;
+/// Of a large cluster one node in so many: each batch takes rounds, which look at all nodes.
+const BATCHES: usize = 20;
+/// Each kubelet that starts lists its pods and all Services.
+const MOST_AT_ONCE: usize = 100;
 /// What kubeadm's files for people end in, also the one for emergencies. Nothing starts anew when they change.
 const FOR_PEOPLE: &str = "admin.conf";
 
@@ -100,6 +104,10 @@ fn members(facts: &Facts, intent: &Intent, turn: &mut Turn) {
     });
 }
 
+fn batch(nodes: usize) -> usize {
+    (nodes / BATCHES).clamp(WORKERS_AT_ONCE, MOST_AT_ONCE)
+}
+
 fn workers(facts: &Facts, intent: &Intent, turn: &mut Turn) {
     let under_way = facts
         .running
@@ -120,7 +128,7 @@ fn workers(facts: &Facts, intent: &Intent, turn: &mut Turn) {
         }
     }
     // Those under way are among them, and count.
-    let room = WORKERS_AT_ONCE.saturating_sub(under_way);
+    let room = batch(intent.nodes.len()).saturating_sub(under_way);
     let (now, later): (Vec<_>, Vec<_>) = behind.into_iter().partition(running);
     let begin = later.into_iter().take(room);
     let steps = now.into_iter().chain(begin);
@@ -159,7 +167,7 @@ fn proxies(facts: &Facts, intent: &Intent, turn: &mut Turn) {
             present.contains(*node) && (old || facts.stray_proxies.contains(*node))
         })
         .map(|(node, _)| node.clone())
-        .take(WORKERS_AT_ONCE)
+        .take(batch(intent.nodes.len()))
         .collect();
     if old.is_empty() {
         return;
@@ -177,4 +185,12 @@ fn through(facts: &Facts, intent: &Intent, kind: StepKind) -> Option<NodeName> {
     let at_it = |run: &&Running| run.kind == kind && facts.node(&run.on).connected;
     let via = facts.running.iter().find(at_it).map(|run| run.on.clone());
     via.or_else(|| side::api_member(facts, intent))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn batches_grow_with_the_cluster_within_bounds() {
+        assert_eq!([3, 200, 1_000, 10_000].map(super::batch), [10, 10, 50, 100]);
+    }
 }

@@ -215,7 +215,7 @@ impl Report {
         writeln!(
             f,
             "Three simulated control planes, a real coordinator; \"short\": every order takes {} ms, \"real\": as on real machines\n\
-             (a worker's kubeconfigs {} ms, ten at once; kube-proxy on ten nodes {} ms). \"+ms\": of each further worker.\n",
+             (a worker's kubeconfigs {} ms; kube-proxy on a batch of nodes {} ms). \"+ms\": of each further worker.\n",
             self.order_ms,
             real_ms(&Action::SetNodeEndpoint(SetNodeEndpoint::default())),
             real_ms(&Action::RestartKubeProxy(RestartKubeProxy::default())),

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Where the cluster moves: load balancers of the same kind as its first.
 const NEXT: [&str; 2] = ["10.255.0.2:6443", "10.255.0.3:6443"];
 
-/// Hands over each figure as soon as there is one: the last may take a quarter of an hour.
+/// Hands over each figure as soon as there is one: the last may take minutes.
 pub fn measure(
     workers: usize,
     order_ms: u64,
