@@ -12,6 +12,7 @@ use rustls_pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::AsyncBufReadExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
@@ -47,6 +48,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
         .map_err(|error| Problem::new("endpoint-malformed", error.to_string()).at(endpoint))?;
     let port = u16::try_from(address.port).unwrap_or_default();
     let target = Arc::new((address.host, port, name));
+    let is_judged = config.client_auth_cert_resolver.has_certs();
     let tls = TlsConnector::from(Arc::new(config));
     let connector = tower::service_fn(move |_: http::Uri| {
         let (target, tls) = (target.clone(), tls.clone());
@@ -54,7 +56,11 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
             let (host, port, name) = &*target;
             let tcp = TcpStream::connect((host.as_str(), *port)).await?;
             tcp.set_nodelay(true)?;
-            let stream = tls.connect(name.clone(), tcp).await?;
+            let mut stream = tls.connect(name.clone(), tcp).await?;
+            // In TLS 1.3 the server's first words tell whether it takes our certificate, and HTTP/2 would keep no more of a no than its text.
+            if is_judged {
+                stream.fill_buf().await?;
+            }
             Ok::<_, io::Error>(TokioIo::new(stream))
         }
     });
@@ -89,4 +95,21 @@ pub async fn beside(identity: &AgentIdentity) -> Result<(String, Channel), Failu
         }
     }
     Err(last.unwrap_or_else(|| Problem::new("identity-broken", "no endpoint is known").into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Answers, Coordinator, agent_identity, authority};
+
+    #[tokio::test]
+    async fn a_certificate_that_is_refused_is_told_with_the_way_back() {
+        let ours = Arc::new(authority());
+        let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
+        let mut stranger = agent_identity(&authority(), "n1", &[&coordinator.endpoint]);
+        stranger.material.ca_bundle_pem = ours.cert_pem().to_owned();
+        let problem = beside(&stranger).await.expect_err("refused").problem;
+        assert_eq!(problem.code, "certificate-refused");
+        assert!(problem.next.contains("enroll --force"), "{problem}");
+    }
 }
