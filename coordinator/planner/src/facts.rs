@@ -236,6 +236,8 @@ pub struct EtcdFacts {
     pub list: MemberList,
     /// Since when every observation found the same members, all healthy.
     pub stable_since: Option<Time>,
+    /// Since when no observation has found a list.
+    pub unknown_since: Option<Time>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

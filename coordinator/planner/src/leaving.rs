@@ -8,6 +8,7 @@
 //!
 //! What cannot be done on a machine that is gone for good is left out, on the operator's word that it is.
 
+pub mod recall;
 #[cfg(test)]
 mod tests;
 
@@ -93,6 +94,7 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Departure {
         Some(Due::Step(step)) => together(facts, vec![step], now, &mut departure),
         Some(Due::HandOver(steps)) => together(facts, steps, now, &mut departure),
     }
+    departure.steps.extend(recall::step(facts, intent, now));
     departure
 }
 

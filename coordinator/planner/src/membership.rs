@@ -145,6 +145,7 @@ fn go_on_leaving(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> 
     }
     match removal(facts, intent, &change.node, member, now) {
         Ok(step) => Membership::Continue(step),
+        Err(_) if leaving::recall::runs(facts, intent) => Membership::Release(change.node.clone()),
         Err(against) => make_way(&change.node, against),
     }
 }

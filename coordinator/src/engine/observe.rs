@@ -96,6 +96,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         etcd: EtcdFacts {
             list,
             stable_since: tracker.stable_since(),
+            unknown_since: tracker.unknown_since(),
         },
         founder: sources.record.founder.clone().map(NodeName),
         change: sources.change.clone(),

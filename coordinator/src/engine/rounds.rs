@@ -27,7 +27,10 @@ impl ClusterLoop {
             let Some(mut view) = looked else {
                 return Ok(());
             };
-            if self.note_nodes(&view).await? || self.note_formed(&view).await? {
+            if self.note_nodes(&view).await?
+                || self.note_recalled(&view).await?
+                || self.note_formed(&view).await?
+            {
                 continue;
             }
             self.set_pace(&view);
@@ -149,7 +152,8 @@ fn allowed_membership(view: &View, membership: &Membership) -> bool {
 
 /// The node stays that was to leave, and what goes on at rest goes on for all others.
 fn is_cancelled(view: &View, step: &SideStep) -> bool {
-    view.cancelled_by().is_some() && view.intent.is_leaving(step.nodes().1)
+    let brings_back = matches!(step, SideStep::StartNode { .. });
+    view.cancelled_by().is_some() && !brings_back && view.intent.is_leaving(step.nodes().1)
 }
 
 /// Load balancers follow their members, abandoned nodes and orphans are cleaned, dead ones dealt with, and those that were away while the cluster

@@ -222,6 +222,11 @@ impl ClusterLoop {
             | StepKind::UntaintNode
             | StepKind::TakeDown
             | StepKind::Recover => changes = noted(view, pending, changes),
+            StepKind::StartNode => {
+                if view.record.leaving.is_some() {
+                    changes = noted(view, pending, changes);
+                }
+            }
             StepKind::Measure => {
                 changes = noted(view, pending, changes);
                 changes.measured.clone_from(&result.measured);
@@ -253,7 +258,6 @@ impl ClusterLoop {
             | StepKind::Renew
             | StepKind::TaintNode
             | StepKind::StopNode
-            | StepKind::StartNode
             | StepKind::CheckStorage
             | StepKind::HandOver
             | StepKind::ApproveServing => {}

@@ -19,6 +19,8 @@ pub struct Tracker {
     /// Leader and term that all voters agree on while all are healthy: since when, and when last.
     stable: Option<Stable>,
     voters: Vec<u64>,
+    /// Since when there has been no list.
+    unknown: Option<Time>,
     /// Nodes whose agents see no etcd: since when.
     down: BTreeMap<NodeName, Time>,
     /// Since when nobody has been seen dialing the address that goes.
@@ -51,6 +53,7 @@ enum Seen {
 impl Tracker {
     /// Fills in since when each member has been seen, and follows how long all voters have been healthy under one leader.
     pub fn observe(&mut self, list: MemberList, now: Time) -> MemberList {
+        self.unknown = (list == MemberList::Unknown).then(|| self.unknown.unwrap_or(now));
         let mut members = match list {
             MemberList::Known(members) => members,
             MemberList::Unknown => {
@@ -168,6 +171,10 @@ impl Tracker {
 
     pub fn stranger_since(&self, name: &NodeName) -> Option<Time> {
         self.strangers.get(name).copied()
+    }
+
+    pub fn unknown_since(&self) -> Option<Time> {
+        self.unknown
     }
 
     pub fn out_since(&self) -> Option<Time> {

@@ -362,6 +362,9 @@ impl Agents for World {
             state.revoked.push(name.to_owned());
             drop(node);
         }
+        if state.refused.contains("revoke") {
+            return Err(Problem::new("store", "nothing is written after it"));
+        }
         Ok(())
     }
 }

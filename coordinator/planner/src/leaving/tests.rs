@@ -4,6 +4,7 @@
 
 mod balancer;
 mod presence;
+mod recalled;
 mod replacement;
 mod storage;
 mod strays;
@@ -390,6 +391,8 @@ fn the_slot_is_given_back_when_the_word_is_gone_or_etcd_refuses_for_good() {
     // The rules are asked again before each try.
     let mut unwell = facts.clone();
     listed(&mut unwell)[1].health = Observed::Unknown;
+    assert_eq!(membership(&unwell, &wish), Membership::Release(name("n3")));
+    at(&mut unwell, "n3").etcd_running = Observed::Known(false);
     assert!(matches!(membership(&unwell, &wish), Membership::Wait(_)));
     let mut refused = facts.clone();
     refused.troubles.push(Trouble {

@@ -30,6 +30,7 @@ pub fn note(record: &mut ClusterRecord, ended: &OrderRecord) {
     };
     leaving.drained |= ended.step == StepKind::Drain;
     leaving.stopped |= ended.step == StepKind::StopServing;
+    leaving.stopped &= ended.step != StepKind::StartNode;
     leaving.reset |= ended.step == StepKind::Reset;
     leaving.deleted |= ended.step == StepKind::DeleteNode;
 }

@@ -14,7 +14,9 @@ use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod recalled;
 mod replaced;
+mod shut_out;
 
 const WHO: &str = "admin/test";
 const TICK: Duration = Duration::from_millis(20);

@@ -5,16 +5,40 @@ use crate::engine::records::{ClusterRecord, OperationState};
 use crate::engine::view::View;
 use crate::store::{Key, Transaction};
 use quorate_planner::facts::Facts;
-use quorate_planner::leaving::Leaving;
+use quorate_planner::leaving::{Leaving, recall};
 use quorate_proto::v1::Problem;
 
 impl ClusterLoop {
+    /// A removal that had failed half way is off once its member was started again. Returns whether that was written.
+    pub(in crate::engine) async fn note_recalled(&mut self, view: &View) -> Result<bool, Problem> {
+        let rests = view.operation.is_none() && view.slot.is_none();
+        if !rests || !recall::runs(&view.facts, &view.intent) {
+            return Ok(false);
+        }
+        let record = turned_back(&view.record, &view.facts);
+        if record.leaving.is_some() {
+            return Ok(false);
+        }
+        self.write(view, &record, "node-stays").await?;
+        Ok(true)
+    }
+
     /// Everything that was to be done is seen to be done, or given up on the operator's word that the machine is gone. Each part may
     /// be done again: a crash in between leaves the word in the record.
     pub(in crate::engine) async fn departed(&mut self, view: &View) -> Result<bool, Problem> {
         let Some(leaving) = view.record.leaving.clone() else {
             return Ok(false);
         };
+        // Once it is shut out it tells nobody any more that it is clean, and after a crash it would be waited for without end.
+        if !leaving.reset && !leaving.dead {
+            let mut record = ClusterRecord::clone(&view.record);
+            record.leaving = Some(Leaving {
+                reset: true,
+                ..leaving
+            });
+            self.write(view, &record, "node-let-go").await?;
+            return Ok(true);
+        }
         let node = leaving.node.0.as_str();
         if !leaving.identity.is_empty() {
             let who = view.operation.as_ref();

@@ -1,0 +1,40 @@
+//! A member of an etcd cluster of its own is stopped ahead of its removal, so that its clients lose nothing. Until it is removed it has a
+//! vote that it does not cast: if another voter fails just then, the quorum is lost by our doing. So it is started again.
+
+use super::{Presence, presence};
+use crate::facts::{Facts, Observed};
+use crate::intent::{Distribution, Intent, NodeIntent};
+use crate::membership::held_back;
+use crate::step::{SideStep, StepKind};
+use crate::time::Time;
+
+/// There is no member list for a moment after each membership change, and for seconds during an election.
+pub const AFTER_MS: u64 = 10_000;
+
+/// Whatever has become of the removal meanwhile: also one that has failed, or that storage holds back.
+pub fn step(facts: &Facts, intent: &Intent, now: Time) -> Option<SideStep> {
+    let node = leaver(intent)?;
+    let name = &node.name;
+    let stands = presence(facts, node) == Presence::Here
+        && facts.node(name).etcd_running == Observed::Known(false);
+    // Otherwise it may be the coordinator that is cut off.
+    let mut others = intent.members().filter(|it| it.name != *name);
+    let missed = now.since(facts.etcd.unknown_since?) >= AFTER_MS
+        && others.any(|it| facts.node(&it.name).connected);
+    let kinds = [StepKind::StopServing, StepKind::StartNode, StepKind::Reset];
+    let free = !kinds.into_iter().any(|kind| facts.is_running(kind, name))
+        && held_back(facts, StepKind::StartNode, name, now).is_none();
+    (stands && missed && free).then(|| SideStep::StartNode { node: name.clone() })
+}
+
+/// Its removal is not half done then, and need not hold up that of the voter that has failed.
+pub fn runs(facts: &Facts, intent: &Intent) -> bool {
+    leaver(intent).is_some_and(|it| facts.node(&it.name).etcd_running == Observed::Known(true))
+}
+
+/// A control plane's etcd votes until it is removed.
+fn leaver(intent: &Intent) -> Option<&NodeIntent> {
+    let leaving = intent.leaving.as_ref().filter(|it| !it.reset)?;
+    let node = intent.node(&leaving.node)?;
+    (node.member && intent.distribution == Distribution::Etcd).then_some(node)
+}

@@ -1,0 +1,36 @@
+//! Another voter dies between the stop of a member that leaves and its removal.
+
+use super::*;
+
+const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
+
+#[tokio::test(start_paused = true)]
+async fn it_is_started_again_and_the_dead_one_can_go_first() {
+    for has_failed in [false, true] {
+        let (world, _store, engine) = formed(&FOUR).await;
+        let runs = || world.state().nodes["n4"].etcd_started;
+        world.state().refused.insert("remove-member");
+        let operation = begin(&engine, removal("n4")).await;
+        until("n4 to be stopped", || !runs()).await;
+        if has_failed {
+            end(&engine, &operation).await;
+        }
+        power_off(&world, "n2").await;
+        assert!(runs(), "two of four voters are no quorum");
+        world.state().refused.clear();
+
+        // Unless it has ended by itself.
+        let cancel = CancelOperationRequest {
+            id: operation.clone(),
+        };
+        let _ = engine.cancel_operation(WHO, cancel).await;
+        end(&engine, &operation).await;
+        let dead = RemovalRequest {
+            dead: true,
+            ..removal("n2")
+        };
+        done(&engine, &begin(&engine, dead).await).await;
+        assert_eq!(voters(&world), ["n1", "n3", "n4"]);
+        assert!(in_pool(&world, "n4"));
+    }
+}
