@@ -2,9 +2,10 @@
 
 use crate::formation::{FORM, fleet, held_voters, hosts};
 use anyhow::{Context, Result, ensure};
+use quorate_tests::faults;
 use quorate_tests::faults::operation::Operation;
+use quorate_tests::faults::place::{Moment, Place};
 use quorate_tests::faults::strike::Strike;
-use quorate_tests::faults::{self, table::Place};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::observer::Observer;
 use quorate_tests::product::{Fleet, etcd, file};
@@ -169,13 +170,21 @@ fn left_with_ctrl_c(fleet: &Fleet, operation: &str) -> Result<()> {
     Ok(())
 }
 
-/// Three rows of the matrix: a cluster is formed by a coordinator that dies again and again, each time three writes later than before,
-/// grows by orders that come thrice and out of order, and moves its endpoint by a coordinator that dies at each write.
+/// Three rows of the matrix: a cluster is formed by a coordinator that dies again and again, grows by orders that come thrice and out of
+/// order, and moves its endpoint by a coordinator that dies likewise.
 #[test]
 fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
     faults::some(&[
-        Place::new(Strike::CoordinatorKilledAtSyncs, Operation::Form, 3),
-        Place::new(Strike::OrdersMangled, Operation::Join, 1),
-        Place::new(Strike::CoordinatorKilledAtSyncs, Operation::Rotate, 1),
+        Place::new(
+            Strike::CoordinatorKilledAtSyncs,
+            Operation::Form,
+            Moment::Write(3),
+        ),
+        Place::new(Strike::OrdersMangled, Operation::Join, Moment::Throughout),
+        Place::new(
+            Strike::CoordinatorKilledAtSyncs,
+            Operation::Rotate,
+            Moment::Write(1),
+        ),
     ])
 }

@@ -75,18 +75,12 @@ struct Simulate {
 
 #[derive(clap::Args)]
 struct Faults {
-    /// Only rows whose "FAULT OPERATION" contains this; given again: this too
+    /// Only rows whose "FAULT: OPERATION: STEP" contains this; given again: this too
     #[arg(long, value_name = "WORDS")]
     only: Vec<String>,
-    /// From this event of each operation on
-    #[arg(long, default_value_t = 1, value_name = "EVENT")]
-    from: usize,
-    /// Not beyond this event of each operation
-    #[arg(long, default_value_t = 40, value_name = "EVENT")]
-    steps: usize,
-    /// Only one in so many events of each operation
-    #[arg(long, default_value_t = 1, value_name = "COUNT")]
-    every: usize,
+    /// Labs side by side; they wait most of the time
+    #[arg(long, default_value = "4", value_name = "COUNT")]
+    jobs: std::num::NonZeroUsize,
     /// Begin no row after so long; --resume goes on
     #[arg(long, value_name = "MINUTES")]
     minutes: Option<u64>,
@@ -180,9 +174,7 @@ fn main() -> Result<()> {
         Verb::Demo => quorate_tests::demo::run(),
         Verb::Faults(asked) => faults::run(&faults::Wanted {
             only: asked.only,
-            from: asked.from,
-            steps: asked.steps,
-            every: asked.every,
+            jobs: asked.jobs,
             time: asked
                 .minutes
                 .map(|minutes| Duration::from_secs(60 * minutes)),

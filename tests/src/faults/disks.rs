@@ -1,6 +1,6 @@
 //! Disks that are full, and a store that is not as it was written.
 
-use super::strike::AWAY;
+use super::strike::{AWAY, After};
 use crate::lab::Host;
 use anyhow::{Result, ensure};
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn full(host: &Host, unit: &str, state: &str) -> Result<()> {
     let script = format!(
         "set -e; systemctl stop {unit}; {SETTLED}; size=$(($(du -sm {state} | cut -f1) + 24)); mkdir -p /small; \
          mount -t tmpfs -o size=${{size}}m none /small; cp -a {state}/. /small/; mount --bind /small {state}; \
-         systemctl start {unit}; dd if=/dev/zero of={state}/fill bs=4k status=none || true; sleep {away}; \
+         dd if=/dev/zero of={state}/fill bs=4k status=none || true; systemctl start --no-block {unit}; sleep {away}; \
          rm {state}/fill; systemctl stop {unit}; {SETTLED}; umount {state}; rm -rf {state}.new; cp -a /small {state}.new; \
          umount /small; rm -rf {state}; mv {state}.new {state}; systemctl start {unit}",
         away = AWAY.as_secs()
@@ -33,25 +33,33 @@ fn full(host: &Host, unit: &str, state: &str) -> Result<()> {
     script_within(host, &script)
 }
 
-/// In the middle of the database; its second copy is whole.
-pub fn damage_store(host: &Host) -> Result<()> {
+/// Some bytes of each page: most of the database is what was overwritten since, and never read. Its second copy is whole.
+pub fn damage_store(host: &Host) -> Result<After> {
     damage(
         host,
-        "dd if=/dev/urandom bs=64 count=1 seek=96 conv=notrunc status=none of=",
+        "for at in $(seq 2048 4096 $size); do printf xxxx | dd of=$db bs=1 seek=$at conv=notrunc status=none; done",
     )
 }
 
-pub fn cut_store_short(host: &Host) -> Result<()> {
-    damage(host, "truncate --size=-4096 ")
+pub fn cut_store_short(host: &Host) -> Result<After> {
+    damage(host, "truncate --size=4096 $db")
 }
 
 /// Nobody puts anything back.
-fn damage(host: &Host, how: &str) -> Result<()> {
+fn damage(host: &Host, how: &str) -> Result<After> {
     let script = format!(
-        "set -e; systemctl kill -s KILL quorate-coordinator; systemctl stop quorate-coordinator; \
-         db={STATE}/store/db/db; test -s \"$db\"; {how}\"$db\"; systemctl start quorate-coordinator"
+        "set -e; systemctl kill -s KILL quorate-coordinator; systemctl stop quorate-coordinator; rm -rf {STATE}/store/db.damaged-*; \
+         db={STATE}/store/db/db; size=$(stat -c %s $db); {how}; systemctl start quorate-coordinator"
     );
-    script_within(host, &script)
+    script_within(host, &script)?;
+    let there = host.ok(["ls", &format!("{STATE}/store")])?;
+    ensure!(
+        there.contains("db.damaged-"),
+        "the damage was not noticed: {there}"
+    );
+    Ok(After::new(|_| {
+        Ok("restored from the second copy".to_owned())
+    }))
 }
 
 fn script_within(host: &Host, script: &str) -> Result<()> {

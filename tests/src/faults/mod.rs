@@ -1,51 +1,53 @@
 //! Faults at every step of what changes a cluster, on real hosts with the etcd distribution: `tests/run faults`.
 //!
-//! First a cluster is formed again and again from the same fresh hosts, struck at the operation's first event, the next time at its
-//! second, until the operation ends before there are as many. Then four operations go round on the last of these clusters, likewise
-//! struck: join, rotate, replace, remove. The product knows nothing of it: events are what `quorate operation watch` tells anybody.
-//! Some faults last for a whole operation instead. After each fault nobody lends a hand, and it is judged: did the operation end well,
-//! did etcd's member list stay in order all the time ([`crate::product::observer`]), is every write there that was acknowledged before
-//! and meanwhile.
+//! A cluster is formed, and four operations go round on it: join, rotate, replace, remove. Each is struck by one fault, as an agent takes a
+//! certain order or all the time. Then nobody lends a hand, and it is judged: did the operation end well, did etcd's member list stay in
+//! order all the time ([`crate::product::observer`]), is every write there that was acknowledged before and meanwhile.
 //!
-//! - [`operation`]: what is struck; [`scene`]: the hosts, and an operation gone through; [`events`]: how that goes on; [`strike`]: the
-//!   faults, of which [`disks`], [`clock`], [`expired`], [`transitions`], [`twin`] and [`relay`] are larger ones; [`writer`]: the writes; [`table`]:
-//!   what came of it.
+//! - [`place`]: the rows; [`operation`]: what is struck; [`scene`]: the hosts, and an operation gone through; [`events`], [`journals`]: how
+//!   that goes on;
+//! - [`strike`]: the faults, of which [`disks`], [`clock`], [`expired`], [`transitions`], [`twin`] and [`relay`] are larger ones;
+//! - [`client`], [`writer`]: the writes; [`table`]: what came of it.
 
+mod client;
 mod clock;
 mod disks;
 mod events;
 mod expired;
+mod journals;
 pub mod operation;
+pub mod place;
 mod relay;
 pub mod scene;
 pub mod strike;
 pub mod table;
 mod transitions;
 mod twin;
-pub mod writer;
+mod writer;
 
 use crate::lab::Lab;
 use anyhow::{Result, bail, ensure};
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::unistd::Pid;
 use operation::Operation;
-use scene::{Came, Scene};
+use place::Place;
+use scene::Scene;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
-use strike::Strike;
-use table::{Place, Row, Table};
+use table::{Row, Table};
 
-/// An operation here has about a dozen events; more would be a loop.
-const MAX_STEPS: usize = 40;
+/// Of the rows that are due, a lab takes one of the first so many that its cluster is ready for.
+const CHOICE: usize = 4 * Operation::ALL.len();
 
 /// What of the matrix is gone through.
 pub struct Wanted {
-    /// Only rows whose fault and operation contain all of these words.
+    /// Only rows whose name contains all of these words.
     pub only: Vec<String>,
-    /// From this event of each operation on, the first of which is 1.
-    pub from: usize,
-    /// Not beyond this event of each operation.
-    pub steps: usize,
-    /// Only every so manieth event.
-    pub every: usize,
+    /// Labs side by side.
+    pub jobs: NonZeroUsize,
     /// No row is begun after this time.
     pub time: Option<Duration>,
     /// Rows that an earlier run has written are kept, and those that were survived are not run again.
@@ -54,37 +56,28 @@ pub struct Wanted {
     pub out: PathBuf,
 }
 
-impl Default for Wanted {
-    fn default() -> Self {
-        Wanted {
-            only: Vec::new(),
-            from: 1,
-            steps: MAX_STEPS,
-            every: 1,
-            time: None,
-            resume: false,
-            out: PathBuf::from("target/faults"),
-        }
-    }
-}
-
 /// Prints each row as it comes, and the table at the end; an error if any fault was not survived.
 pub fn run(wanted: &Wanted) -> Result<()> {
-    let mut run = Run {
-        wanted,
-        begun: Instant::now(),
-        table: Table::open(&wanted.out, wanted.resume)?,
-        scene: None,
-        looked: 0,
+    let table = Table::open(&wanted.out, wanted.resume)?;
+    let mut due = Place::all();
+    due.retain(|it| wanted.only.iter().all(|word| it.to_string().contains(word)));
+    ensure!(!due.is_empty(), "there are no such rows");
+    due.retain(|place| !table.is_survived(place));
+    println!("{} rows to go", due.len());
+    let jobs = wanted.jobs.get().min(due.len());
+    let run = Run {
+        due: Mutex::new(due),
+        table: Mutex::new(table),
+        end: wanted.time.map(|time| Instant::now() + time),
     };
-    let all = run.forming()? && run.going_round()?;
-    let Run { table, looked, .. } = run;
+    run.in_labs(jobs)?;
+    let (table, left) = (lock(&run.table), lock(&run.due).len());
     println!("\n{table}");
-    ensure!(looked > 0, "there are no such rows");
     ensure!(table.survived(), "not all faults were survived");
-    if !all {
-        bail!("the time was up before all rows were run: go on with --resume");
-    }
+    ensure!(
+        left == 0,
+        "the time was up with {left} rows to go: go on with --resume"
+    );
     Ok(())
 }
 
@@ -94,141 +87,86 @@ pub fn some(places: &[Place]) -> Result<()> {
     let mut table = Table::open(out.path(), false)?;
     let mut scene = Scene::new(Lab::open_beside()?, false)?;
     for place in places {
-        scene.make_ready_for(place.operation)?;
-        match scene.go_through(place.operation, Some(place))? {
-            Came::Struck(row) => table.push(*row)?,
-            Came::Over => bail!("there are not as many events: {place:?}"),
-        }
+        table.push(scene.row(place)?)?;
     }
     ensure!(table.survived(), "not all faults were survived:\n{table}");
     Ok(())
 }
 
-struct Run<'a> {
-    wanted: &'a Wanted,
-    begun: Instant,
-    table: Table,
-    /// None before the first row, and after one whose cluster was left broken.
-    scene: Option<Scene>,
-    looked: usize,
+struct Run {
+    due: Mutex<Vec<Place>>,
+    table: Mutex<Table>,
+    end: Option<Instant>,
 }
 
-impl Run<'_> {
-    /// Whether there was time for all.
-    fn forming(&mut self) -> Result<bool> {
-        for strike in self.strikes(Operation::Form) {
-            for step in self.steps(strike) {
-                let place = Place::new(strike, Operation::Form, step);
-                self.looked += 1;
-                if self.table.is_survived(&place) {
-                    continue;
-                }
-                if self.time_is_up() {
-                    return Ok(false);
-                }
-                let mut scene = match self.scene.take() {
-                    Some(scene) => scene,
-                    None => Scene::new(Lab::open()?, true)?,
-                };
-                scene.make_fresh()?;
-                if !self.one_row(scene, &place)? {
-                    break;
-                }
+impl Run {
+    fn in_labs(&self, count: usize) -> Result<()> {
+        thread::scope(|scope| {
+            let mut jobs = Vec::new();
+            for number in 1..=count {
+                // Journals are kept under this name.
+                let job = thread::Builder::new().name(format!("faults-{number}"));
+                jobs.push(job.spawn_scoped(scope, move || {
+                    if count > 1 {
+                        keep_to_one_processor(number)?;
+                    }
+                    self.work(number)
+                })?);
             }
-        }
-        Ok(true)
+            let mut ended = jobs.into_iter().map(|job| job.join());
+            ended.try_for_each(|it| it.unwrap_or_else(|_| bail!("a lab panicked")))
+        })
     }
 
-    fn going_round(&mut self) -> Result<bool> {
-        for strike in Strike::ALL {
-            let mut left = Operation::ROUND.to_vec();
-            left.retain(|operation| self.wants(strike, *operation));
-            for step in self.steps(strike) {
-                let place = |operation| Place::new(strike, operation, step);
-                self.looked += left.len();
-                let due = |operation: &Operation| !self.table.is_survived(&place(*operation));
-                let due: Vec<Operation> = left.iter().copied().filter(due).collect();
-                if due.is_empty() {
-                    continue;
-                }
-                if self.time_is_up() {
-                    return Ok(false);
-                }
-                for over in self.one_round(&due, place)? {
-                    left.retain(|operation| *operation != over);
-                }
-            }
-        }
-        Ok(true)
-    }
-
-    /// Returns those that were over before there were as many events.
-    fn one_round(
-        &mut self,
-        due: &[Operation],
-        place: impl Fn(Operation) -> Place,
-    ) -> Result<Vec<Operation>> {
-        let mut over = Vec::new();
-        for operation in due {
-            let mut scene = match self.scene.take() {
+    fn work(&self, lab: usize) -> Result<()> {
+        let mut kept: Option<Scene> = None;
+        while let Some(place) = self.next(kept.as_ref()) {
+            let mut scene = match kept.take() {
                 Some(scene) => scene,
-                None => Scene::new(Lab::open()?, false)?,
+                None => Scene::new(Lab::open_numbered(lab)?, true)?,
             };
-            // Through others without a fault, where one of these does not lead to the next.
-            scene.make_ready_for(*operation)?;
-            if !self.one_row(scene, &place(*operation))? {
-                over.push(*operation);
+            let row = scene.row(&place);
+            let mut table = lock(&self.table);
+            match row {
+                Ok(row) => {
+                    table.push(row)?;
+                    kept = Some(scene);
+                }
+                // What is left of the cluster is nothing to go on with.
+                Err(error) => {
+                    table.push(Row::failed(&place, scene.history(), &error))?;
+                    table.keep(&place, &format!("{error:#}"))?;
+                }
             }
         }
-        Ok(over)
+        Ok(())
     }
 
-    /// False: the operation ended before there were as many events.
-    fn one_row(&mut self, mut scene: Scene, place: &Place) -> Result<bool> {
-        let since = scene.history();
-        match scene.go_through(place.operation, Some(place)) {
-            Ok(Came::Struck(row)) => {
-                self.table.push(*row)?;
-                self.scene = Some(scene);
-                Ok(true)
-            }
-            Ok(Came::Over) => {
-                self.scene = Some(scene);
-                Ok(false)
-            }
-            Err(error) => {
-                self.table.push(Row::failed(place, since, &error))?;
-                self.table.keep(place, &format!("{error:#}"))?;
-                // What is left of the cluster is nothing to go on with; the next row begins anew.
-                Ok(true)
-            }
+    /// So that few operations are gone through only to get to the next.
+    fn next(&self, scene: Option<&Scene>) -> Option<Place> {
+        let mut due = lock(&self.due);
+        if due.is_empty() || self.end.is_some_and(|end| Instant::now() >= end) {
+            return None;
         }
+        let first = || due.iter().take(CHOICE).map(|it| it.operation);
+        let ready = first().position(|it| scene.is_some_and(|scene| scene.is_ready_for(it)));
+        let at = ready.or_else(|| first().position(|it| it == Operation::Form));
+        Some(due.remove(at.unwrap_or_default()))
     }
+}
 
-    fn wants(&self, strike: Strike, operation: Operation) -> bool {
-        let title = format!("{} {}", strike.name(), operation.name());
-        let words = self.wanted.only.iter();
-        words.into_iter().all(|word| title.contains(word.as_str()))
-    }
+/// This thread, and the hosts that it boots. Members that wake each other across the processors of a virtual machine cost a quarter more.
+fn keep_to_one_processor(lab: usize) -> Result<()> {
+    let this = Pid::from_raw(0);
+    let allowed = sched_getaffinity(this)?;
+    let all: Vec<usize> = (0..CpuSet::count())
+        .filter(|it| allowed.is_set(*it) == Ok(true))
+        .collect();
+    let mut one = CpuSet::new();
+    one.set(all[lab % all.len()])?;
+    Ok(sched_setaffinity(this, &one)?)
+}
 
-    fn strikes(&self, operation: Operation) -> Vec<Strike> {
-        let wanted = |strike: &Strike| self.wants(*strike, operation);
-        Strike::ALL.into_iter().filter(wanted).collect()
-    }
-
-    fn steps(&self, strike: Strike) -> Vec<usize> {
-        if strike.lasts() {
-            return vec![1];
-        }
-        let last = self.wanted.steps.min(MAX_STEPS);
-        (self.wanted.from.max(1)..=last)
-            .step_by(self.wanted.every.max(1))
-            .collect()
-    }
-
-    fn time_is_up(&self) -> bool {
-        self.wanted
-            .time
-            .is_some_and(|time| self.begun.elapsed() >= time)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,7 @@
 //! What is struck, and between which machines.
 
+use super::place::Moment::{self, Order};
+
 pub const CLUSTER: &str = "prod";
 pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 /// The one that joins and is replaced, and the one that takes its place.
@@ -16,6 +18,13 @@ pub enum Operation {
 }
 
 impl Operation {
+    pub const ALL: [Operation; 5] = [
+        Operation::Form,
+        Operation::Join,
+        Operation::Rotate,
+        Operation::Replace,
+        Operation::Remove,
+    ];
     /// Each begins where the one before has ended, and the first where the last has, or where a cluster was formed.
     pub const ROUND: [Operation; 4] = [
         Operation::Join,
@@ -34,12 +43,59 @@ impl Operation {
         }
     }
 
-    /// Whose machine it is about.
+    /// Its orders that change a machine or the cluster; first the one at which most is at stake.
+    pub fn steps(self) -> &'static [Moment] {
+        match self {
+            // The third member comes as any does that joins.
+            Operation::Form => &[
+                Order("start-member", 1),
+                Order("promote-member", 1),
+                Order("init", 1),
+                Order("add-member", 1),
+                Order("create-authority", 1),
+                Order("prepare-member", 1),
+                Order("install", 1),
+                Order("preflight", 1),
+            ],
+            Operation::Join => &[
+                Order("start-member", 1),
+                Order("promote-member", 1),
+                Order("add-member", 1),
+                Order("prepare-member", 1),
+                Order("finish-member", 1),
+                Order("configure-load-balancer", 1),
+            ],
+            // Four members accept the new name, then they drop the old one.
+            Operation::Rotate => &[
+                Order("set-serving-names", 2),
+                Order("probe-endpoint", 1),
+                Order("set-serving-names", 6),
+                Order("configure-load-balancer", 1),
+            ],
+            Operation::Replace => &[
+                Order("promote-member", 1),
+                Order("remove-member", 1),
+                Order("stop-serving", 1),
+                Order("start-member", 1),
+                Order("add-member", 1),
+                Order("reset", 1),
+            ],
+            Operation::Remove => &[
+                Order("stop-serving", 1),
+                Order("remove-member", 1),
+                Order("hand-over", 1),
+                Order("reset", 1),
+                Order("configure-load-balancer", 1),
+            ],
+        }
+    }
+
+    /// Whose machine it is about, where no order says so.
     pub fn subject(self) -> &'static str {
         match self {
             Operation::Form | Operation::Rotate => MEMBERS[1],
-            Operation::Join | Operation::Replace => JOINER,
-            Operation::Remove => SUCCESSOR,
+            Operation::Join => JOINER,
+            Operation::Replace | Operation::Remove => SUCCESSOR,
         }
     }
 

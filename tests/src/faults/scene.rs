@@ -1,16 +1,17 @@
 //! The hosts, and an operation gone through on them.
 
+use super::client::Client;
 use super::events;
+use super::journals::Journals;
 use super::operation::{CLUSTER, JOINER, MEMBERS, Operation, SUCCESSOR};
-use super::strike::{After, Prepared};
-use super::table::{Place, Row};
+use super::place::{Moment, Place};
+use super::table::Row;
 use super::writer::{Writer, Writes};
-use crate::lab::{Host, Lab, Output, eventually};
+use crate::lab::{Host, Lab, eventually};
 use crate::product::load::Target;
 use crate::product::observer::Observer;
-use crate::product::{Fleet, endpoint, etcd, file};
+use crate::product::{Fleet, etcd, file};
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use serde_json::Value;
 use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,15 +22,9 @@ const TOOLS: [&str; 1] = ["strace"];
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
 const ANSWER: Duration = Duration::from_secs(90);
 /// With a fault on the way that takes ten seconds, on a machine with two cores.
-const CONVERGE: Duration = Duration::from_secs(240);
+const CONVERGE: Duration = Duration::from_secs(120);
 /// With one that lasts as long as the operation.
-const CONVERGE_STRUCK: Duration = Duration::from_secs(420);
-
-pub enum Came {
-    Struck(Box<Row>),
-    /// It ended before there were as many events.
-    Over,
-}
+const CONVERGE_STRUCK: Duration = Duration::from_secs(180);
 
 pub struct Scene {
     pub fleet: Fleet,
@@ -90,19 +85,25 @@ impl Scene {
         Ok(())
     }
 
+    /// Whether no other operation has to come first.
+    pub fn is_ready_for(&self, operation: Operation) -> bool {
+        let fresh = self.stage == Stage::Fresh;
+        fresh == (operation == Operation::Form) && self.extra == operation.extra_before()
+    }
+
     /// A cluster is there that this operation can begin from, or none if it forms one.
     pub fn make_ready_for(&mut self, operation: Operation) -> Result<()> {
         if operation == Operation::Form {
             return self.make_fresh();
         }
         if self.stage == Stage::Fresh {
-            self.go_through(Operation::Form, None)?;
+            self.go_through(Operation::Form)?;
         }
         while self.extra != operation.extra_before() {
             let all = Operation::ROUND.into_iter();
             let next = all.filter(|it| it.extra_after() != it.extra_before());
             let next = next.into_iter().find(|it| it.extra_before() == self.extra);
-            self.go_through(next.context("no way there")?, None)?;
+            self.go_through(next.context("no way there")?)?;
         }
         Ok(())
     }
@@ -159,29 +160,37 @@ impl Scene {
         hosts.collect()
     }
 
+    fn client(&self) -> Result<Client> {
+        Client::new(&self.fleet.lab, self.members()?)
+    }
+
+    /// Before there is a cluster it is who will found it.
     pub fn leader(&self) -> Result<&Host> {
-        self.by_role(true)
+        let mut client = self.client()?;
+        let name = match self.stage {
+            Stage::Fresh => client.leader().unwrap_or_else(|| MEMBERS[0].to_owned()),
+            Stage::Formed => eventually(ANSWER, "a leader", || Ok(client.leader()))?,
+        };
+        self.fleet.node(&name)
     }
 
     pub fn follower(&self) -> Result<&Host> {
-        self.by_role(false)
+        let first_leads = self.leader()?.name() == MEMBERS[0];
+        self.fleet.node(MEMBERS[usize::from(first_leads)])
     }
 
-    /// Before there is a cluster it is the first that can be.
-    fn by_role(&self, leads: bool) -> Result<&Host> {
-        for name in MEMBERS {
-            let host = self.fleet.node(name)?;
-            let asked = etcd::etcdctl(host, None, &["endpoint", "status", "-w", "json"]);
-            let Ok(status) = asked else {
-                continue;
-            };
-            let status: Value = serde_json::from_str(&status).context("endpoint status")?;
-            let status = &status[0]["Status"];
-            if (status["leader"] == status["header"]["member_id"]) == leads {
-                return Ok(host);
+    fn make_lead(&self, name: &str) -> Result<()> {
+        eventually(ANSWER, &format!("{name} to lead"), || {
+            let leader = self.leader()?;
+            if leader.name() == name {
+                return Ok(Some(()));
             }
-        }
-        self.fleet.node(MEMBERS[usize::from(!leads)])
+            let heir = etcd::members(leader)?
+                .into_iter()
+                .find(|it| it.name == name);
+            let id = format!("{:x}", heir.context("it is no member")?.id);
+            etcd::etcdctl(leader, None, &["move-leader", &id]).map(|_| None)
+        })
     }
 
     fn text(&self, members: &[&str]) -> Result<String> {
@@ -202,60 +211,45 @@ impl Scene {
         Ok(Target::ip(host, 2379))
     }
 
-    /// Goes through it; struck, if a place is given.
-    pub fn go_through(&mut self, operation: Operation, place: Option<&Place>) -> Result<Came> {
+    /// Without a fault.
+    fn go_through(&mut self, operation: Operation) -> Result<()> {
+        let id = self.begin(operation)?;
+        self.converged(&id, operation, false)?;
+        self.ended(operation)
+    }
+
+    /// Goes through an operation that is struck, and judges what is left.
+    pub fn row(&mut self, place: &Place) -> Result<Row> {
+        self.make_ready_for(place.operation)?;
+        if let Some(leaver) = place.operation.leaves() {
+            self.make_lead(leaver)?;
+        }
         let began_from = self.history();
-        let subject = self.fleet.node(operation.subject())?.clone();
         let writer = match self.writer.take() {
             Some(writer) => writer,
-            None => Writer::start(self.members()?),
+            None => Writer::start(self.client()?),
         };
-        let written_before = writer.so_far();
-        self.writer = Some(writer);
-        let prepared = match place {
-            Some(place) => place.strike.prepare(self, &subject)?,
-            None => Prepared::Nothing,
-        };
-        let observer = Observer::start(self.members()?);
-        let id = self.begin(operation)?;
-        let event = match place {
-            None => None,
-            Some(place) if place.strike.lasts() => Some("all of it".to_owned()),
-            Some(place) => events::reached(&self.fleet, &id, place.step)?,
-        };
-        let since = Instant::now();
-        let struck = event.is_some();
-        let after = match place {
-            Some(place) if struck => place.strike.strike(self, &subject, prepared, place.step)?,
-            Some(_) | None => After::nothing(),
-        };
-        let converged = self.converged(&id, operation, after.lasts());
-        let took = since.elapsed();
-        let converged =
-            converged.map_err(|error| anyhow!("{error:#}\n{}", events::records(&self.fleet, &id)));
-        let note = after.finish(self);
-        converged?;
-        let note = note?;
-        if struck {
-            self.whole(operation)?;
-        }
-        self.ended(operation)?;
+        let written_before = self.writer.insert(writer).so_far();
+        let mut client = self.client()?;
+        let observer = Observer::with(move || client.members());
+        let (subject, took, note) = self
+            .suffer(place)
+            .map_err(|error| anyhow!("{error:#}\n{}", events::records(&self.fleet)))?;
+        self.ended(place.operation)?;
         let (looks, wrong) = observer.finish();
         let writes = self.writes()?;
-        let (Some(event), Some(place)) = (event, place) else {
-            writes.all_there()?;
-            ensure!(wrong.is_empty(), "{wrong:?}");
-            return Ok(Came::Over);
-        };
         self.struck += 1;
-        Ok(Came::Struck(Box::new(Row {
+        Ok(Row {
             fault: place.strike.name(),
-            operation: operation.name().to_owned(),
-            step: place.step,
-            event,
+            operation: place.operation.name().to_owned(),
+            step: place.moment.to_string(),
+            subject: subject.name().to_owned(),
             began_from,
             seconds: Some((took.as_secs_f64() * 10.0).round() / 10.0),
-            good: wrong.is_empty() && looks > 0 && writes.lost.is_empty(),
+            good: wrong.is_empty()
+                && looks > 0
+                && writes.all > written_before
+                && writes.lost.is_empty(),
             invariants: match wrong.first() {
                 None => format!("kept ({looks} looks)"),
                 Some(first) => format!("BROKEN: {first}"),
@@ -264,7 +258,31 @@ impl Scene {
             written: writes.all,
             lost: Some(writes.lost.len()),
             note,
-        })))
+        })
+    }
+
+    /// Returns the subject, the time from the fault to a healthy cluster, and what the fault has to say.
+    fn suffer(&self, place: &Place) -> Result<(Host, Duration, String)> {
+        let Place {
+            strike,
+            operation,
+            moment,
+        } = *place;
+        let about = self.fleet.node(operation.subject())?;
+        let prepared = strike.prepare(self, about, moment)?;
+        let journals = Journals::from_now(&self.fleet.nodes);
+        let id = self.begin(operation)?;
+        let subject = match moment {
+            Moment::Order(kind, number) => events::ordered(journals, kind, number)?,
+            Moment::Write(_) | Moment::Throughout => about.clone(),
+        };
+        let since = Instant::now();
+        let after = strike.strike(self, &subject, prepared)?;
+        self.converged(&id, operation, after.lasts())?;
+        let took = since.elapsed();
+        let note = after.finish(self)?;
+        self.whole(operation)?;
+        Ok((subject, took, note))
     }
 
     fn writes(&self) -> Result<Writes> {
@@ -282,7 +300,18 @@ impl Scene {
                 self.begun(&["apply", "-f", &path, "--yes", "--no-wait"])
             }
             Operation::Rotate => {
-                endpoint::begin(fleet, CLUSTER, &self.balancer(1 - self.at)?, "1s")
+                let to = self.balancer(1 - self.at)?.to_string();
+                self.begun(&[
+                    "endpoint",
+                    "rotate",
+                    "--cluster",
+                    CLUSTER,
+                    &to,
+                    "--soak",
+                    "1s",
+                    "--yes",
+                    "--no-wait",
+                ])
             }
             Operation::Replace => {
                 let address = fleet.node(SUCCESSOR)?.ip().to_string();
@@ -293,16 +322,22 @@ impl Scene {
         }
     }
 
+    /// A coordinator that dies may have taken it without saying so.
     fn begun(&self, words: &[&str]) -> Result<String> {
-        let output: Output = eventually(ANSWER, &format!("{words:?} to be taken"), || {
-            let output = self.fleet.quorate_output(words, ANSWER)?;
-            ensure!(output.success(), "{}{}", output.stdout, output.stderr);
-            Ok(Some(output))
-        })?;
-        drop(output);
-        let operations = self.fleet.json(&["operation", "list"])?;
-        let id = operations["operations"][0]["id"].as_str();
-        Ok(id.context("no operation")?.to_owned())
+        let newest = || {
+            let operations = self.fleet.json(&["operation", "list"])?;
+            Ok(operations["operations"][0]["id"]
+                .as_str()
+                .map(str::to_owned))
+        };
+        let before = eventually(ANSWER, "the coordinator", || newest().map(Some))?;
+        let mut asked = false;
+        eventually(ANSWER, &format!("{words:?} to be taken"), || {
+            if std::mem::replace(&mut asked, true) && newest()? != before {
+                return newest();
+            }
+            Ok(Some(self.fleet.quorate(words)?.trim().to_owned()))
+        })
     }
 
     /// Nobody lends a hand: it is only looked at.

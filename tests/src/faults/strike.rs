@@ -2,6 +2,7 @@
 
 use super::clock::{self, Shift};
 use super::operation::{JOINER, MEMBERS, SUCCESSOR};
+use super::place::Moment;
 use super::relay::Relay;
 use super::scene::Scene;
 use super::transitions::Struck;
@@ -9,7 +10,7 @@ use super::twin::Twin;
 use super::{disks, expired};
 use crate::lab::{Host, eventually};
 use crate::product::etcd;
-use anyhow::Result;
+use anyhow::{Result, bail};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -55,6 +56,16 @@ pub enum Strike {
     OrdersMangled,
 }
 
+/// In how many rows a fault strikes one operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Span {
+    EachStep,
+    OneStep,
+    EachWrite,
+    SomeWrites,
+    Throughout,
+}
+
 impl Strike {
     pub const ALL: [Strike; 32] = [
         Strike::CoordinatorKilled,
@@ -94,11 +105,11 @@ impl Strike {
     pub fn name(self) -> String {
         let name = match self {
             Strike::CoordinatorKilled => "coordinator killed",
-            Strike::CoordinatorKilledAtSyncs => "coordinator killed at every sync",
-            Strike::CoordinatorKilledInWrites => "coordinator killed in every write",
+            Strike::CoordinatorKilledAtSyncs => "coordinator killed at commits",
+            Strike::CoordinatorKilledInWrites => "coordinator killed in writes",
             Strike::CoordinatorPoweredOff => "coordinator powered off 10 s",
             Strike::AgentKilled => "agent killed",
-            Strike::AgentKilledAtSyncs => "agent killed at every sync",
+            Strike::AgentKilledAtSyncs => "agent killed at syncs",
             Strike::HostPoweredOff => "host powered off 10 s",
             Strike::SubjectCutOff => "subject cut off 10 s",
             Strike::SubjectDeaf => "subject hears nobody 10 s",
@@ -123,23 +134,20 @@ impl Strike {
         name.to_owned()
     }
 
-    /// Whether it goes on for the whole operation instead of striking at an event.
-    pub fn lasts(self) -> bool {
+    pub fn span(self) -> Span {
         match self {
-            Strike::CoordinatorKilledAtSyncs
-            | Strike::CoordinatorKilledInWrites
-            | Strike::AgentKilledAtSyncs
-            | Strike::FollowerSlow
-            | Strike::OrdersMangled => true,
-            Strike::CoordinatorKilled
-            | Strike::CoordinatorPoweredOff
-            | Strike::AgentKilled
+            Strike::CoordinatorKilledAtSyncs => Span::EachWrite,
+            Strike::CoordinatorKilledInWrites | Strike::AgentKilledAtSyncs => Span::SomeWrites,
+            Strike::FollowerSlow | Strike::OrdersMangled => Span::Throughout,
+            Strike::AgentKilled
             | Strike::HostPoweredOff
             | Strike::SubjectCutOff
-            | Strike::SubjectDeaf
             | Strike::LeaderCutOff
+            | Strike::CoordinatorCutOff => Span::EachStep,
+            Strike::CoordinatorKilled
+            | Strike::CoordinatorPoweredOff
+            | Strike::SubjectDeaf
             | Strike::LeaderDeaf
-            | Strike::CoordinatorCutOff
             | Strike::CoordinatorUnheard
             | Strike::FollowerPaused
             | Strike::CoordinatorDiskFull
@@ -151,20 +159,34 @@ impl Strike {
             | Strike::IdentityExpired
             | Strike::CoordinatorClock(_)
             | Strike::SubjectClock(_)
-            | Strike::StaleTwin => false,
+            | Strike::StaleTwin => Span::OneStep,
         }
     }
 
     /// What has to be there before the operation begins.
-    pub fn prepare(self, scene: &Scene, subject: &Host) -> Result<Prepared> {
+    pub fn prepare(self, scene: &Scene, subject: &Host, moment: Moment) -> Result<Prepared> {
         let coordinator = &scene.fleet.coordinator;
+        let dying = |host, unit, call| {
+            let Moment::Write(first) = moment else {
+                bail!("{} strikes at a write, not at {moment}", self.name());
+            };
+            Struck::install(scene, host)?;
+            Struck::begin(host, unit, call, first).map(Prepared::Begun)
+        };
         match self {
-            Strike::CoordinatorKilledAtSyncs | Strike::CoordinatorKilledInWrites => {
-                Struck::install(scene, coordinator)?;
+            Strike::CoordinatorKilledAtSyncs => {
+                return dying(coordinator, COORDINATOR, "fdatasync");
             }
-            Strike::AgentKilledAtSyncs => Struck::install(scene, subject)?,
+            Strike::CoordinatorKilledInWrites => {
+                return dying(coordinator, COORDINATOR, "pwrite64");
+            }
+            Strike::AgentKilledAtSyncs => return dying(subject, AGENT, "fsync"),
             Strike::CoordinatorClock(_) => clock::install(coordinator, COORDINATOR)?,
-            Strike::SubjectClock(_) => clock::install(subject, AGENT)?,
+            Strike::SubjectClock(_) => {
+                for node in &scene.fleet.nodes {
+                    clock::install(node, AGENT)?;
+                }
+            }
             Strike::StaleTwin => return Ok(Prepared::Twin(Box::new(Twin::boot(scene)?))),
             Strike::OrdersMangled => {
                 return Ok(Prepared::Relay(Box::new(Relay::between(scene)?)));
@@ -192,28 +214,14 @@ impl Strike {
         Ok(Prepared::Nothing)
     }
 
-    /// Returns when the world is whole again, but for what the fault has done to the product; or, of a fault that stays, at once. `step`
-    /// is the place's.
-    pub fn strike(
-        self,
-        scene: &Scene,
-        subject: &Host,
-        prepared: Prepared,
-        step: usize,
-    ) -> Result<After> {
+    /// Returns when the world is whole again, but for what the fault has done to the product; or, of a fault that stays, at once.
+    pub fn strike(self, scene: &Scene, subject: &Host, prepared: Prepared) -> Result<After> {
         let coordinator = &scene.fleet.coordinator;
         let done = |struck: Result<()>| struck.map(|()| After::nothing());
         match self {
             Strike::CoordinatorKilled => done(kill(coordinator, COORDINATOR)),
-            Strike::CoordinatorKilledAtSyncs => {
-                Struck::begin(coordinator, COORDINATOR, "fsync,fdatasync", step)
-            }
-            Strike::CoordinatorKilledInWrites => {
-                Struck::begin(coordinator, COORDINATOR, "pwrite64", step)
-            }
             Strike::CoordinatorPoweredOff => done(off(coordinator)),
-            Strike::AgentKilled => done(kill(subject, AGENT)),
-            Strike::AgentKilledAtSyncs => Struck::begin(subject, AGENT, "fsync", step),
+            Strike::AgentKilled => done(kill_agent(subject)),
             Strike::HostPoweredOff => done(off(subject)),
             Strike::SubjectCutOff => done(away(subject)),
             Strike::SubjectDeaf => done(deaf(scene, subject)),
@@ -225,14 +233,18 @@ impl Strike {
             Strike::FollowerSlow => slow(scene.follower()?),
             Strike::CoordinatorDiskFull => done(disks::full_of_coordinator(coordinator)),
             Strike::AgentDiskFull => done(disks::full_of_agent(subject)),
-            Strike::StoreDamaged => done(disks::damage_store(coordinator)),
-            Strike::StoreCutShort => done(disks::cut_store_short(coordinator)),
+            Strike::StoreDamaged => disks::damage_store(coordinator),
+            Strike::StoreCutShort => disks::cut_store_short(coordinator),
             Strike::LeaderWithoutPeers => done(without_peers(scene, scene.leader()?)),
             Strike::NoSpace => done(no_space(scene)),
             Strike::IdentityExpired => expired::strike(scene, subject),
             Strike::CoordinatorClock(shift) => done(clock::wrong(coordinator, shift)),
             Strike::SubjectClock(shift) => done(clock::wrong(subject, shift)),
-            Strike::StaleTwin | Strike::OrdersMangled => prepared.strike(scene),
+            Strike::CoordinatorKilledAtSyncs
+            | Strike::CoordinatorKilledInWrites
+            | Strike::AgentKilledAtSyncs
+            | Strike::StaleTwin
+            | Strike::OrdersMangled => prepared.strike(scene),
         }
     }
 }
@@ -240,6 +252,7 @@ impl Strike {
 /// What a fault has made ready.
 pub enum Prepared {
     Nothing,
+    Begun(After),
     Twin(Box<Twin>),
     Relay(Box<Relay>),
 }
@@ -248,6 +261,7 @@ impl Prepared {
     fn strike(self, scene: &Scene) -> Result<After> {
         match self {
             Prepared::Nothing => Ok(After::nothing()),
+            Prepared::Begun(after) => Ok(after),
             Prepared::Twin(twin) => twin.start(scene),
             Prepared::Relay(relay) => Ok(After::lasting(move |scene| relay.finish(scene))),
         }
@@ -296,6 +310,12 @@ pub fn kill(host: &Host, unit: &str) -> Result<()> {
         .map(drop)
 }
 
+/// With its orders, which have units of their own.
+fn kill_agent(host: &Host) -> Result<()> {
+    host.ok(["pkill", "--signal", "KILL", "--exact", "quorate-agent"])
+        .map(drop)
+}
+
 fn off(host: &Host) -> Result<()> {
     host.power_cut()?;
     sleep(AWAY);
@@ -336,12 +356,16 @@ fn without_peers(scene: &Scene, host: &Host) -> Result<()> {
 }
 
 fn no_space(scene: &Scene) -> Result<()> {
-    let member = eventually(SERVES, "a member to be out of space", || {
+    eventually(SERVES, "a member to be out of space", || {
         let member = scene.leader()?;
-        etcd::run_out_of_space(member).map(|()| Some(member))
+        etcd::run_out_of_space(member).map(Some)
     })?;
     sleep(AWAY);
-    etcd::etcdctl(member, None, &["alarm", "disarm"]).map(drop)
+    // That member may have left meanwhile.
+    let stays = scene.fleet.node(MEMBERS[0])?;
+    eventually(SERVES, "the alarm to be disarmed", || {
+        etcd::etcdctl(stays, None, &["alarm", "disarm"]).map(|_| Some(()))
+    })
 }
 
 fn paused(host: &Host) -> Result<()> {

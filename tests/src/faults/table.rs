@@ -1,40 +1,19 @@
 //! What came of each fault.
 
-use super::operation::Operation;
-use super::strike::Strike;
+use super::place::Place;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where a fault strikes.
-#[derive(Clone, Copy, Debug)]
-pub struct Place {
-    pub strike: Strike,
-    pub operation: Operation,
-    /// The number of an event. Of a daemon that dies at its writes: at one in so many of them. To other faults that last for the whole
-    /// operation it says nothing.
-    pub step: usize,
-}
-
-impl Place {
-    pub fn new(strike: Strike, operation: Operation, step: usize) -> Self {
-        Place {
-            strike,
-            operation,
-            step,
-        }
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     pub fault: String,
     pub operation: String,
-    pub step: usize,
-    /// What the operation said last when it was struck.
-    pub event: String,
+    pub step: String,
+    /// Whose order that was.
+    pub subject: String,
     /// What the cluster had been through when the operation began.
     pub began_from: String,
     /// From the fault to the good end of the operation and a healthy cluster; none: never.
@@ -55,8 +34,8 @@ impl Row {
         Row {
             fault: place.strike.name(),
             operation: place.operation.name().to_owned(),
-            step: place.step,
-            event: String::new(),
+            step: place.moment.to_string(),
+            subject: String::new(),
             began_from,
             seconds: None,
             invariants: "not judged".to_owned(),
@@ -71,7 +50,7 @@ impl Row {
     fn is_of(&self, place: &Place) -> bool {
         self.fault == place.strike.name()
             && self.operation == place.operation.name()
-            && self.step == place.step
+            && self.step == place.moment.to_string()
     }
 
     /// The columns of the printed table.
@@ -89,7 +68,7 @@ impl Row {
         };
         [
             self.fault.clone(),
-            format!("{} {} {}", self.operation, self.step, self.event),
+            format!("{}: {} ({})", self.operation, self.step, self.subject),
             self.began_from.clone(),
             seconds,
             self.invariants.clone(),
@@ -101,14 +80,14 @@ impl Row {
 
 const HEADS: [&str; 7] = [
     "fault",
-    "where (operation, event)",
+    "operation: step (subject)",
     "began from",
     "seconds",
     "invariants",
     "acknowledged writes",
     "note",
 ];
-const WIDTHS: [usize; 7] = [34, 46, 24, 7, 18, 34, 0];
+const WIDTHS: [usize; 7] = [34, 42, 24, 7, 18, 34, 0];
 
 pub struct Table {
     out: PathBuf,
@@ -143,7 +122,7 @@ impl Table {
     pub fn push(&mut self, row: Row) -> Result<()> {
         println!("{row}");
         let same = |other: &Row| {
-            (&other.fault, &other.operation, other.step) == (&row.fault, &row.operation, row.step)
+            (&other.fault, &other.operation, &other.step) == (&row.fault, &row.operation, &row.step)
         };
         self.rows.retain(|other| !same(other));
         self.rows.push(row);
@@ -158,8 +137,9 @@ impl Table {
 
     /// All that is known of a fault that was not survived.
     pub fn keep(&self, place: &Place, said: &str) -> Result<()> {
-        let (fault, operation) = (place.strike.name(), place.operation.name());
-        let name = format!("failed {fault} {operation} {}.log", place.step).replace(' ', "-");
+        let name = format!("failed {place}.log")
+            .replace(':', "")
+            .replace(' ', "-");
         let path = self.out.join(name);
         println!("more in {}", path.display());
         Ok(fs::write(path, said)?)
@@ -212,9 +192,10 @@ impl fmt::Display for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::{operation::Operation, place::Moment, strike::Strike};
 
     fn row(good: bool) -> Row {
-        let place = Place::new(Strike::AgentKilled, Operation::Join, 3);
+        let place = Place::new(Strike::AgentKilled, Operation::Join, Moment::Write(3));
         Row {
             good,
             ..Row::failed(&place, String::new(), &anyhow::anyhow!("no | way"))
@@ -224,7 +205,7 @@ mod tests {
     #[test]
     fn a_run_that_is_resumed_keeps_what_was_survived_and_replaces_the_rest() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::new(Strike::AgentKilled, Operation::Join, 3);
+        let place = Place::new(Strike::AgentKilled, Operation::Join, Moment::Write(3));
         let mut table = Table::open(folder.path(), false).unwrap();
         table.push(row(false)).unwrap();
         assert!(!table.survived() && !table.is_survived(&place));
@@ -235,7 +216,10 @@ mod tests {
         let again = Table::open(folder.path(), true).unwrap();
         assert_eq!(again.rows, [row(true)]);
         assert!(again.survived() && again.is_survived(&place));
-        assert!(!again.is_survived(&Place { step: 4, ..place }));
+        assert!(!again.is_survived(&Place {
+            moment: Moment::Write(4),
+            ..place
+        }));
         let markdown = fs::read_to_string(folder.path().join("table.md")).unwrap();
         assert!(markdown.contains("no / way"), "{markdown}");
 

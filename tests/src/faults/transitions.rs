@@ -1,8 +1,7 @@
 //! A daemon that dies at each of its writes: strace kills it as it enters a system call, of which the kernel tells the number exactly.
 //!
-//! At `fsync` the write is in the file, and nobody has been told of it; in `pwrite64` it is not, or half of it. Each life of the daemon
-//! ends at another one, as its first ones belong to its start; between two deaths there are from none to some that it survives, and more
-//! where it dies at one in so many only.
+//! At a sync the write is in the file, and nobody has been told of it; in `pwrite64` it is not, or half of it. A daemon that died at all of
+//! them in one run would get nowhere. So it dies at one in [`LIFE`], and as many runs begin at another one each.
 
 use super::scene::Scene;
 use super::strike::{After, kill};
@@ -12,19 +11,21 @@ use std::time::Duration;
 
 const TOOL: &str = "/usr/bin/strace";
 const WRAPPER: &str = "/usr/local/sbin/struck";
-/// Fixed: what varies comes as arguments. `when` counts each thread's calls, and one thread writes. A start has some of its own, so
-/// that not every life comes far.
+/// Writes from one death to the next: enough for steps that keep something in memory from one write to another.
+pub const LIFE: usize = 8;
+/// Fixed: what varies comes as arguments. `when` counts each thread's calls, and one thread writes; its first call belongs to the start.
+/// Late lives are longer, so that a step with more writes comes to its end too.
 const SCRIPT: &str = r#"#!/bin/sh
 call=$1
-every=$2
-shift 2
+first=$2
+life=$3
+shift 3
 lives=$(cat "$STATE_DIRECTORY/struck" 2>/dev/null || echo 0)
 echo $((lives + 1)) > "$STATE_DIRECTORY/struck"
-exec strace -D -f -q -o /dev/null -e "trace=$call" -e "inject=$call:signal=KILL:when=$((lives % 12 * every + 2))" "$@"
+when=$((1 + (lives ? life * (1 + lives / life) : first)))
+exec strace -D -f -q -o /dev/null -e "trace=$call" -e "inject=$call:signal=KILL:when=$when" "$@"
 "#;
 const BACK: Duration = Duration::from_secs(30);
-/// Fewer would say that the operation was over before it was struck.
-const DEATHS: usize = 3;
 
 pub struct Struck;
 
@@ -36,8 +37,8 @@ impl Struck {
         host.write(WRAPPER, SCRIPT, 0o755)
     }
 
-    /// From its next start on, which is now. Each life lasts for so many calls more than the one before.
-    pub fn begin(host: &Host, unit: &'static str, call: &str, every: usize) -> Result<After> {
+    /// From its next start on, which is now. Its first life ends at the call of that number.
+    pub fn begin(host: &Host, unit: &'static str, call: &str, first: usize) -> Result<After> {
         let file = format!("/run/systemd/system/{unit}.d/struck.conf");
         let command = host.ok(["systemctl", "show", "--property=ExecStart", "--value", unit])?;
         let folder = host.ok([
@@ -52,7 +53,7 @@ impl Struck {
         // Its own filter has no ptrace; strace, which ends by itself, is not to be waited for; and after an orderly end of its last life
         // agents would take their time to come back.
         let text = format!(
-            "[Service]\nExecStart=\nExecStart={WRAPPER} {call} {every} {command}\nSystemCallFilter=\nKillMode=process\nKillSignal=SIGKILL\n"
+            "[Service]\nExecStart=\nExecStart={WRAPPER} {call} {first} {LIFE} {command}\nSystemCallFilter=\nKillMode=process\nKillSignal=SIGKILL\n"
         );
         host.ok(["rm", "-f", &count])?;
         host.write(&file, text, 0o644)?;
@@ -72,9 +73,9 @@ impl Struck {
             } else {
                 scene.fleet.wait_none_lost()?;
             }
-            let deaths = lives.trim().parse::<usize>()?;
-            ensure!(deaths >= DEATHS, "it died {deaths} times only");
-            Ok(format!("it died {deaths} times"))
+            let deaths = lives.trim().parse::<usize>()?.saturating_sub(1);
+            ensure!(deaths > 0, "it never died");
+            Ok(format!("deaths: {deaths}"))
         }))
     }
 }

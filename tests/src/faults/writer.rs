@@ -1,15 +1,16 @@
 //! Writes one key after the other through whichever member takes it, and remembers those that were acknowledged.
 
+use super::client::Client;
 use crate::lab::Host;
 use crate::product::etcd;
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Each write starts a program on a host; the machine has other work.
+/// Each write is synced by all members, on one disk; the machine has other work.
 const PAUSE: Duration = Duration::from_millis(300);
 const PREFIX: &str = "written/";
 
@@ -26,7 +27,7 @@ pub struct Writes {
 }
 
 impl Writer {
-    pub fn start(hosts: Vec<Host>) -> Self {
+    pub fn start(mut client: Client) -> Self {
         let (stop, acknowledged): (Arc<AtomicBool>, Arc<Mutex<BTreeSet<String>>>) =
             (Arc::default(), Arc::default());
         let (ends, taken) = (Arc::clone(&stop), Arc::clone(&acknowledged));
@@ -35,8 +36,7 @@ impl Writer {
             while !ends.load(Ordering::Relaxed) {
                 number += 1;
                 let key = format!("{PREFIX}{number:08}");
-                let take = |host: &Host| etcd::put(host, None, &key, "x").is_ok();
-                if hosts.iter().any(take) {
+                if client.put(&key) {
                     lock(&taken).insert(key);
                 }
                 std::thread::sleep(PAUSE);
@@ -66,14 +66,6 @@ impl Writer {
             all: acknowledged.len(),
             lost: lost.collect(),
         })
-    }
-}
-
-impl Writes {
-    pub fn all_there(&self) -> Result<()> {
-        let some: Vec<_> = self.lost.iter().take(5).collect();
-        ensure!(some.is_empty(), "acknowledged and lost: {some:?}");
-        Ok(())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The lab as a whole: clean at the start, gone at the end. There are at most two on a machine.
+//! The lab as a whole: clean at the start, gone at the end.
 
 use std::fs::{self, File};
 use std::net::{IpAddr, Ipv4Addr};
@@ -58,6 +58,14 @@ impl Lab {
         Self::with(place, vec![lock])
     }
 
+    /// One of several that a single command keeps busy.
+    pub fn open_numbered(number: usize) -> Result<Self> {
+        let place = Place::from_env()?.numbered(number)?;
+        let lock = lock::prepare(&place)?;
+        sweep(&place).context("cannot remove what an earlier run left")?;
+        Self::with(place, vec![lock])
+    }
+
     /// The lab with the hosts another process left running (`lab up`, `QUORATE_LAB_KEEP=1`).
     pub fn attach() -> Result<Self> {
         let place = Place::from_env()?;
@@ -68,9 +76,10 @@ impl Lab {
     /// Removes all hosts of the lab, whoever made them.
     pub fn clean() -> Result<()> {
         let place = Place::from_env()?;
-        for place in [&place, &place.beside()?] {
-            let _lock = lock::prepare(place)?;
-            sweep(place)?;
+        let numbered = (1..).map_while(|it| place.numbered(it).ok().filter(|it| it.dir().exists()));
+        for place in [place.clone(), place.beside()?].into_iter().chain(numbered) {
+            let _lock = lock::prepare(&place)?;
+            sweep(&place)?;
         }
         Ok(())
     }

@@ -42,9 +42,18 @@ impl Place {
 
     /// Of a second lab, with the same caches.
     pub(super) fn beside(&self) -> Result<Self> {
+        self.below(BESIDE)
+    }
+
+    /// Likewise, of one of many.
+    pub(super) fn numbered(&self, number: usize) -> Result<Self> {
+        self.below(&format!("{BESIDE}-{number}"))
+    }
+
+    fn below(&self, name: &str) -> Result<Self> {
         Ok(Self {
             home: self.home.clone(),
-            ..Self::at(&self.dir.join(BESIDE))?
+            ..Self::at(&self.dir.join(name))?
         })
     }
 

@@ -24,6 +24,10 @@ pub struct Observer {
 impl Observer {
     /// Looks through whichever of these hosts answers.
     pub fn start(hosts: Vec<Host>) -> Self {
+        Observer::with(move || hosts.iter().find_map(|host| etcd::members(host).ok()))
+    }
+
+    pub fn with(mut look: impl FnMut() -> Option<Vec<etcd::Member>> + Send + 'static) -> Self {
         let (stop, looks, wrong) = (Arc::default(), Arc::default(), Arc::default());
         let mut observer = Observer {
             stop,
@@ -40,7 +44,7 @@ impl Observer {
             let mut before: Option<(Instant, Vec<etcd::Member>)> = None;
             while !stop.load(Ordering::Relaxed) {
                 let asked = Instant::now();
-                if let Some(members) = hosts.iter().find_map(|host| etcd::members(host).ok()) {
+                if let Some(members) = look() {
                     looks.fetch_add(1, Ordering::Relaxed);
                     let close = |at: &Instant| at.elapsed() < ONE_CHANGE;
                     let last = before.as_ref().filter(|(at, _)| close(at));
@@ -71,6 +75,12 @@ impl Observer {
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
         (self.looks.load(Ordering::Relaxed), wrong)
+    }
+}
+
+impl Drop for Observer {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
     }
 }
 

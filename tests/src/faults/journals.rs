@@ -1,0 +1,50 @@
+//! Orders as they arrive, read from the agents' disks: the product knows nothing of it.
+
+use crate::lab::Host;
+use quorate_agent::journal;
+use quorate_agent::paths::Paths;
+use std::collections::BTreeSet;
+use std::time::SystemTime;
+
+pub struct Journals(Vec<Journal>);
+
+struct Journal {
+    host: Host,
+    changed: Option<SystemTime>,
+    seen: BTreeSet<String>,
+}
+
+impl Journals {
+    pub fn from_now(hosts: &[Host]) -> Self {
+        let of = |host: &Host| Journal {
+            host: host.clone(),
+            changed: None,
+            seen: BTreeSet::new(),
+        };
+        let mut journals = Journals(hosts.iter().map(of).collect());
+        journals.news();
+        journals
+    }
+
+    /// Who has got which kind of order since the last look.
+    pub fn news(&mut self) -> Vec<(Host, &'static str)> {
+        self.0.iter_mut().flat_map(Journal::news).collect()
+    }
+}
+
+impl Journal {
+    fn news(&mut self) -> Vec<(Host, &'static str)> {
+        let paths = Paths::under(self.host.disk());
+        let changed = paths.journal().metadata().and_then(|it| it.modified()).ok();
+        if std::mem::replace(&mut self.changed, changed) == changed {
+            return Vec::new();
+        }
+        let files = paths.journal().read_dir().into_iter().flatten().flatten();
+        let names = files.filter_map(|file| file.file_name().into_string().ok());
+        let new = names.filter(|name| self.seen.insert(name.clone()));
+        let orders =
+            new.filter_map(|name| journal::read(&paths, name.strip_suffix(".json")?).ok()?);
+        let kinds = orders.filter_map(|entry| Some(entry.order.action?.kind()));
+        kinds.map(|kind| (self.host.clone(), kind)).collect()
+    }
+}

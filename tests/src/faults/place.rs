@@ -1,0 +1,91 @@
+//! The rows of the matrix: which fault strikes which operation, and when.
+
+use super::operation::Operation;
+use super::strike::{Span, Strike};
+use super::transitions;
+use std::fmt;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub strike: Strike,
+    pub operation: Operation,
+    pub moment: Moment,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// An agent has written down an order of this kind, the operation's first or a later one. Its node is the fault's subject.
+    Order(&'static str, usize),
+    /// This write of a daemon's, counted from 1, and again and again after it.
+    Write(usize),
+    Throughout,
+}
+
+impl Place {
+    pub fn new(strike: Strike, operation: Operation, moment: Moment) -> Self {
+        Place {
+            strike,
+            operation,
+            moment,
+        }
+    }
+
+    /// Each fault in each operation once before any of them twice: a run that is cut short has seen something of all.
+    pub fn all() -> Vec<Place> {
+        let mut all = Vec::new();
+        for strike in Strike::ALL {
+            for operation in Operation::ALL {
+                let moments = moments(strike, operation).into_iter();
+                all.extend(
+                    moments
+                        .map(|it| Place::new(strike, operation, it))
+                        .enumerate(),
+                );
+            }
+        }
+        all.sort_by_key(|(turn, _)| *turn);
+        all.into_iter().map(|(_, place)| place).collect()
+    }
+}
+
+fn moments(strike: Strike, operation: Operation) -> Vec<Moment> {
+    match strike.span() {
+        Span::EachStep => operation.steps().to_vec(),
+        Span::OneStep => operation.steps()[..1].to_vec(),
+        Span::EachWrite => (1..=transitions::LIFE).map(Moment::Write).collect(),
+        Span::SomeWrites => vec![Moment::Write(transitions::LIFE / 2)],
+        Span::Throughout => vec![Moment::Throughout],
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Moment::Order(kind, 1) => f.write_str(kind),
+            Moment::Order(kind, number) => write!(f, "{kind} {number}"),
+            Moment::Write(number) => write!(f, "from write {number}"),
+            Moment::Throughout => f.write_str("throughout"),
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (fault, operation) = (self.strike.name(), self.operation.name());
+        write!(f, "{fault}: {operation}: {}", self.moment)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    /// A table that is gone on with knows its rows by them.
+    #[test]
+    fn no_two_places_have_one_name() {
+        let all = Place::all();
+        let names: BTreeSet<String> = all.iter().map(Place::to_string).collect();
+        assert_eq!(names.len(), all.len());
+    }
+}
