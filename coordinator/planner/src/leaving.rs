@@ -45,10 +45,20 @@ pub struct Leaving {
     pub drained: bool,
     #[serde(default)]
     pub stopped: bool,
+    /// From etcd, which tells that only while it has a quorum.
+    #[serde(default)]
+    pub removed: bool,
     #[serde(default)]
     pub reset: bool,
     #[serde(default)]
     pub deleted: bool,
+}
+
+impl Leaving {
+    /// Then there is no way back.
+    pub fn serves_no_more(&self) -> bool {
+        self.stopped || self.removed || self.reset || self.deleted
+    }
 }
 
 /// One round of a removal.
@@ -332,6 +342,9 @@ fn hand_over(
     // An API server that ends is not ready, and answers for seconds yet: without its etcd with errors.
     if facts.is_running(stop.kind(), &node.name) {
         return Some(Due::Step(stop));
+    }
+    if recall::starts(facts, &node.name) {
+        return Some(wait(WaitingOn::ServingUnknown(node.name.clone())));
     }
     let known = facts.node(&node.name);
     let running = match intent.distribution {

@@ -5,6 +5,7 @@ use crate::founding;
 use crate::intent::{Intent, NodeIntent, NodeName};
 use crate::joining;
 use crate::leaving;
+use crate::leaving::recall;
 use crate::orphans;
 use crate::safety;
 use crate::step::{Membership, MembershipStep, StepKind, VoterRemoval};
@@ -143,9 +144,14 @@ fn go_on_leaving(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> 
     if let Some(wait) = held_back(facts, StepKind::RemoveMember, &change.node, now) {
         return Membership::Wait(vec![wait]);
     }
+    let is_back = recall::runs(facts, intent) || recall::starts(facts, &change.node);
     match removal(facts, intent, &change.node, member, now) {
+        // It has clients again, and is stopped once more first.
+        Ok(_) if is_back && safety::can_stop(members, member) => {
+            Membership::Release(change.node.clone())
+        }
+        Err(_) if is_back => Membership::Release(change.node.clone()),
         Ok(step) => Membership::Continue(step),
-        Err(_) if leaving::recall::runs(facts, intent) => Membership::Release(change.node.clone()),
         Err(against) => make_way(&change.node, against),
     }
 }

@@ -12,6 +12,7 @@ use proptest::prelude::*;
 
 fn leaving(n: usize, dead: bool, drained: bool, same: bool) -> crate::leaving::Leaving {
     crate::leaving::Leaving {
+        removed: false,
         node: name(&format!("n{n}")),
         identity: String::new(),
         dead,

@@ -79,7 +79,7 @@ async fn give_word(shared: &Shared, caller: &str, id: &str) -> Result<OperationR
 fn refusal(record: &ClusterRecord) -> Option<Problem> {
     let name = &record.name;
     let moves = |it: &&Rotation| it.other.is_some();
-    let serves_no_more = |it: &&Leaving| it.stopped || it.reset || it.deleted;
+    let serves_no_more = |it: &&Leaving| it.serves_no_more();
     let (cause, next) = if let Some(recovery) = &record.recovery {
         (
             format!(

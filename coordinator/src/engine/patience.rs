@@ -139,7 +139,10 @@ pub(super) fn waited(view: &View, round: &Round) -> Problem {
 
 /// On an operator's word, with what is left to do for somebody.
 pub(super) fn cancelled(view: &View, who: &str) -> Problem {
-    let after = given_up(view);
+    let after = ClusterRecord {
+        operation: None,
+        ..given_up(view)
+    };
     let mut next = match refuse::under_way(&after) {
         Some(problem) => problem.next,
         None => "finished steps stay, and are not repeated if it is asked for again\na node that is not to join after all: quorate node remove NAME"
@@ -157,7 +160,11 @@ pub(super) fn cancelled(view: &View, who: &str) -> Problem {
 
 /// How the operator goes on after an operation that failed.
 pub(super) fn again(record: &ClusterRecord) -> String {
-    match refuse::under_way(record) {
+    let ended = ClusterRecord {
+        operation: None,
+        ..record.clone()
+    };
+    match refuse::under_way(&ended) {
         Some(problem) => format!("correct what is named, then: {}", problem.next),
         None => "correct what is named, then apply the file again; finished steps are not repeated"
             .to_owned(),

@@ -222,7 +222,7 @@ impl ClusterLoop {
             | StepKind::UntaintNode
             | StepKind::TakeDown
             | StepKind::Recover => changes = noted(view, pending, changes),
-            StepKind::StartNode => {
+            StepKind::RemoveMember => {
                 if view.record.leaving.is_some() {
                     changes = noted(view, pending, changes);
                 }
@@ -251,13 +251,13 @@ impl ClusterLoop {
             | StepKind::Found
             | StepKind::AddMember
             | StepKind::PromoteMember
-            | StepKind::RemoveMember
             | StepKind::SetNames
             | StepKind::SetObjects
             | StepKind::SetCarriers
             | StepKind::Renew
             | StepKind::TaintNode
             | StepKind::StopNode
+            | StepKind::StartNode
             | StepKind::CheckStorage
             | StepKind::HandOver
             | StepKind::ApproveServing => {}

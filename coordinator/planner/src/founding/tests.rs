@@ -231,6 +231,7 @@ fn all_wait_for_a_founder_that_is_not_finished() {
         successor: Some(name("n2")),
         without_storage: false,
         drained: false,
+        removed: false,
         stopped: false,
         reset: false,
         deleted: false,

@@ -3,7 +3,7 @@
 
 use super::{Presence, presence};
 use crate::facts::{Facts, Observed};
-use crate::intent::{Distribution, Intent, NodeIntent};
+use crate::intent::{Distribution, Intent, NodeIntent, NodeName};
 use crate::membership::held_back;
 use crate::step::{SideStep, StepKind};
 use crate::time::Time;
@@ -15,7 +15,8 @@ pub const AFTER_MS: u64 = 10_000;
 pub fn step(facts: &Facts, intent: &Intent, now: Time) -> Option<SideStep> {
     let node = leaver(intent)?;
     let name = &node.name;
-    let stands = presence(facts, node) == Presence::Here
+    let stands = intent.leaving.as_ref()?.stopped
+        && presence(facts, node) == Presence::Here
         && facts.node(name).etcd_running == Observed::Known(false);
     // Otherwise it may be the coordinator that is cut off.
     let mut others = intent.members().filter(|it| it.name != *name);
@@ -27,14 +28,21 @@ pub fn step(facts: &Facts, intent: &Intent, now: Time) -> Option<SideStep> {
     (stands && missed && free).then(|| SideStep::StartNode { node: name.clone() })
 }
 
-/// Its removal is not half done then, and need not hold up that of the voter that has failed.
+pub fn starts(facts: &Facts, node: &NodeName) -> bool {
+    facts.is_running(StepKind::StartNode, node)
+}
+
+/// Also after a boot. Its removal is not half done then, and need not hold up that of the voter that has failed.
 pub fn runs(facts: &Facts, intent: &Intent) -> bool {
     leaver(intent).is_some_and(|it| facts.node(&it.name).etcd_running == Observed::Known(true))
 }
 
 /// A control plane's etcd votes until it is removed.
 fn leaver(intent: &Intent) -> Option<&NodeIntent> {
-    let leaving = intent.leaving.as_ref().filter(|it| !it.reset)?;
+    let leaving = intent
+        .leaving
+        .as_ref()
+        .filter(|it| !it.removed && !it.reset)?;
     let node = intent.node(&leaving.node)?;
     (node.member && intent.distribution == Distribution::Etcd).then_some(node)
 }

@@ -25,6 +25,7 @@ fn leaving(node: &str) -> Leaving {
         successor: None,
         without_storage: false,
         drained: false,
+        removed: false,
         stopped: false,
         reset: false,
         deleted: false,
@@ -384,6 +385,9 @@ fn the_slot_is_given_back_when_the_word_is_gone_or_etcd_refuses_for_good() {
         started: false,
     });
     let membership = |facts: &Facts, wish: &Intent| round::next(facts, wish, NOW).membership;
+    // It runs again.
+    assert_eq!(membership(&facts, &wish), Membership::Release(name("n3")));
+    at(&mut facts, "n3").etcd_running = Observed::Known(false);
     assert!(matches!(
         membership(&facts, &wish),
         Membership::Continue(MembershipStep::Remove { member: 3, .. })
@@ -391,8 +395,6 @@ fn the_slot_is_given_back_when_the_word_is_gone_or_etcd_refuses_for_good() {
     // The rules are asked again before each try.
     let mut unwell = facts.clone();
     listed(&mut unwell)[1].health = Observed::Unknown;
-    assert_eq!(membership(&unwell, &wish), Membership::Release(name("n3")));
-    at(&mut unwell, "n3").etcd_running = Observed::Known(false);
     assert!(matches!(membership(&unwell, &wish), Membership::Wait(_)));
     let mut refused = facts.clone();
     refused.troubles.push(Trouble {

@@ -232,6 +232,7 @@ fn drill() -> Drill {
 
 fn leaving(stopped: bool) -> Leaving {
     Leaving {
+        removed: false,
         node: NodeName("n3".to_owned()),
         identity: String::new(),
         dead: false,

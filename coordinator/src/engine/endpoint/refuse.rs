@@ -85,9 +85,17 @@ pub fn under_way(record: &ClusterRecord) -> Option<Problem> {
     if let Some(leaving) = &record.leaving {
         let (name, node) = (&record.name, &leaving.node);
         let again = crate::engine::leaving::command(leaving);
+        let off = match record
+            .operation
+            .as_ref()
+            .filter(|_| !leaving.serves_no_more())
+        {
+            Some(id) => format!("\nor let it stay: quorate operation cancel {id}"),
+            None => String::new(),
+        };
         return Some(
             busy(record, &format!("{node} is leaving the cluster"))
-                .next(format!("quorate status {name}; go on with: {again}")),
+                .next(format!("quorate status {name}; go on with: {again}{off}")),
         );
     }
     if let Some(rotation) = &record.rotation {

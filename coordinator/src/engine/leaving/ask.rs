@@ -200,6 +200,7 @@ fn fresh(shared: &Shared, request: &RemovalRequest) -> Leaving {
         successor: wanted(request),
         without_storage: request.without_storage,
         drained: false,
+        removed: false,
         stopped: false,
         reset: false,
         deleted: false,

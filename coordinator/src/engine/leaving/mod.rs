@@ -3,7 +3,7 @@
 //! - [`ask`]: what operators may ask for, and what is refused; [`refuse`]: why; [`successor`]: a replacement that is half done;
 //! - [`turn`]: the end, in one transaction, or the way back.
 //!
-//! The operator's word stands in the cluster's record until the node is gone; what is to be done next is the planner's.
+//! The operator's word stands in the cluster's record until the node is gone or the removal is off; what is to be done next is the planner's.
 
 pub mod ask;
 mod refuse;
@@ -30,7 +30,7 @@ pub fn note(record: &mut ClusterRecord, ended: &OrderRecord) {
     };
     leaving.drained |= ended.step == StepKind::Drain;
     leaving.stopped |= ended.step == StepKind::StopServing;
-    leaving.stopped &= ended.step != StepKind::StartNode;
+    leaving.removed |= ended.step == StepKind::RemoveMember;
     leaving.reset |= ended.step == StepKind::Reset;
     leaving.deleted |= ended.step == StepKind::DeleteNode;
 }

@@ -9,17 +9,22 @@ use quorate_planner::leaving::{Leaving, recall};
 use quorate_proto::v1::Problem;
 
 impl ClusterLoop {
-    /// A removal that had failed half way is off once its member was started again. Returns whether that was written.
+    /// A member that runs again may stay: its removal can be cancelled, and one that has failed is off. Returns whether that was written.
     pub(in crate::engine) async fn note_recalled(&mut self, view: &View) -> Result<bool, Problem> {
-        let rests = view.operation.is_none() && view.slot.is_none();
-        if !rests || !recall::runs(&view.facts, &view.intent) {
+        if !recall::runs(&view.facts, &view.intent) {
             return Ok(false);
         }
-        let record = turned_back(&view.record, &view.facts);
-        if record.leaving.is_some() {
+        let mut record = ClusterRecord::clone(&view.record);
+        if let Some(leaving) = &mut record.leaving {
+            leaving.stopped = false;
+        }
+        if view.operation.is_none() && view.slot.is_none() {
+            record = turned_back(&record, &view.facts);
+        }
+        if record.leaving == view.record.leaving {
             return Ok(false);
         }
-        self.write(view, &record, "node-stays").await?;
+        self.write(view, &record, "leaving-node-runs-again").await?;
         Ok(true)
     }
 
@@ -97,7 +102,7 @@ pub fn turned_back(record: &ClusterRecord, facts: &Facts) -> ClusterRecord {
         let spec = record.spec.node(&leaving.node.0);
         let member = spec.filter(|node| node.config.member);
         let listed = member.is_none_or(|node| facts.member(&node.peer_url()).is_some());
-        listed && !leaving.stopped && !leaving.reset && !leaving.deleted
+        listed && !leaving.serves_no_more()
     });
     if whole {
         record.leaving = None;

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn only_once_the_quorum_has_been_missed_for_a_while() {
     type Change = fn(&mut Facts, &mut Intent);
-    let rows: [(&str, Change, bool); 6] = [
+    let rows: [(&str, Change, bool); 8] = [
         ("no quorum", |_, _| {}, true),
         (
             "an election",
@@ -17,6 +17,8 @@ fn only_once_the_quorum_has_been_missed_for_a_while() {
             |f, _| at(f, "n3").etcd_running = Observed::Known(true),
             false,
         ),
+        ("it was removed", |_, i| word(i).removed = true, false),
+        ("others stopped it", |_, i| word(i).stopped = false, false),
         ("it was reset", |_, i| word(i).reset = true, false),
         (
             "nobody else is heard",
@@ -35,6 +37,7 @@ fn only_once_the_quorum_has_been_missed_for_a_while() {
         facts.etcd.unknown_since = Some(Time(NOW.0 - recall::AFTER_MS));
         at(&mut facts, "n2").connected = false;
         at(&mut facts, "n3").etcd_running = Observed::Known(false);
+        word(&mut wish).stopped = true;
         change(&mut facts, &mut wish);
         assert_eq!(
             steps(&facts, &wish).contains(&StepKind::StartNode),
