@@ -28,6 +28,8 @@ impl Turns {
         loop {
             // Never closed.
             let mut turn = turns.acquire().await.ok();
+            // Behind all else, and after a look at the sockets, which a busy runtime takes only once in 61 tasks.
+            tokio::task::yield_now().await;
             let mut polled = false;
             let step = poll_fn(|context| {
                 if std::mem::replace(&mut polled, true) {
