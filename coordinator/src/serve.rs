@@ -145,8 +145,8 @@ impl Daemon {
         let metrics_address = metrics.as_ref().map(local).transpose()?;
         let mutual = server::serve_mutual(parts.clone(), sessions, shutdown.clone());
         let enroll = server::serve_enrollment(parts.clone(), enrolment, shutdown.clone());
-        tasks.spawn(until_end(mutual, "sessions", shutdown.clone()));
-        tasks.spawn(until_end(enroll, "enrolment", shutdown.clone()));
+        tasks.spawn(until_end(mutual, shutdown.clone()));
+        tasks.spawn(until_end(enroll, shutdown.clone()));
         if let Some(listener) = metrics {
             tasks.spawn(metrics::serve(parts.clone(), listener, shutdown.clone()));
         }
@@ -200,15 +200,10 @@ async fn step_back(parts: Parts, engine: Arc<Engine>) {
     parts.sessions.end_all(SUPERSEDED);
 }
 
-async fn until_end(
-    serve: impl Future<Output = Result<(), tonic::transport::Error>>,
-    what: &'static str,
-    shutdown: CancellationToken,
-) {
-    if let Err(error) = serve.await {
-        tracing::error!(what, %error, "a listener failed");
-    }
-    shutdown.cancel();
+/// Half a coordinator is none: it ends with either listener, and systemd starts it again.
+async fn until_end(serve: impl Future<Output = ()>, shutdown: CancellationToken) {
+    let _ends = shutdown.drop_guard();
+    serve.await;
 }
 
 fn listen(address: SocketAddr) -> Result<TcpListener, Problem> {

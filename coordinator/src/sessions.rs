@@ -13,7 +13,7 @@ use lines::Heard;
 use quorate_proto::v1::{
     CoordinatorMessage, Goodbye, Hello, NodeReport, OrderProgress, coordinator_message,
 };
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ const RETURN_PER_MS: u32 = 2;
 const EVENTS: usize = 4096;
 
 pub struct Sessions {
-    nodes: Mutex<BTreeMap<String, Slot>>,
+    nodes: Mutex<HashMap<String, Slot>>,
     events: mpsc::Sender<Event>,
     next: AtomicU64,
 }
@@ -279,7 +279,7 @@ impl Sessions {
         (number == Some(session.number)).then(|| change(slot))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Slot>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Slot>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,16 +3,11 @@
 use super::gate::Pass;
 use quorate_pki::{Identity, inspect_der};
 use quorate_proto::v1::Problem;
-use std::io::{Error, IoSlice};
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::SystemTime;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
-use tonic::transport::server::Connected;
 
 /// In every request of the connection.
 #[derive(Clone, Debug)]
@@ -49,9 +44,10 @@ impl Caller {
 }
 
 pub struct Connection {
-    stream: TlsStream<TcpStream>,
-    peer: Peer,
-    _pass: Pass<IpAddr>,
+    /// Boxed: it is over a kilobyte, and a task has room for it in each of its states.
+    pub stream: Box<TlsStream<TcpStream>>,
+    pub peer: Peer,
+    pub pass: Pass<IpAddr>,
 }
 
 impl Connection {
@@ -62,60 +58,9 @@ impl Connection {
     ) -> Result<Self, Problem> {
         let caller = Caller::of(&stream)?;
         Ok(Connection {
-            stream,
+            stream: Box::new(stream),
             peer: Peer { address, caller },
-            _pass: pass,
+            pass,
         })
-    }
-}
-
-impl Connected for Connection {
-    type ConnectInfo = Peer;
-
-    fn connect_info(&self) -> Peer {
-        self.peer.clone()
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<Result<(), Error>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<Result<usize, Error>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Result<(), Error>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<Result<usize, Error>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
     }
 }

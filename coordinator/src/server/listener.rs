@@ -23,7 +23,6 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 /// A client's first packet follows the connection at once; one lost packet or two take a second.
@@ -53,13 +52,13 @@ pub fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
     socket.listen(BACKLOG)
 }
 
-/// The stream never ends with an error: a failed handshake is only the end of that connection.
+/// Until `shutdown`. A failed handshake is only the end of that connection.
 pub fn accept(
     listener: TcpListener,
     config: impl Fn() -> Arc<ServerConfig> + Send + Sync + 'static,
     limits: Limits,
     shutdown: CancellationToken,
-) -> ReceiverStream<Result<Connection, Error>> {
+) -> mpsc::Receiver<Connection> {
     let (ready, connections) = mpsc::channel(READY);
     tokio::spawn(async move {
         let silent = Gate::new(limits.silent);
@@ -97,12 +96,12 @@ pub fn accept(
                 let connection = shaken.and_then(|stream| connection(stream, address, pass));
                 if let Some(connection) = connection {
                     // Fails when the server has stopped.
-                    let _ = ready.send(Ok(connection)).await;
+                    let _ = ready.send(connection).await;
                 }
             });
         }
     });
-    ReceiverStream::new(connections)
+    connections
 }
 
 /// What handshakes go through.

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Pages that sled keeps in memory. All records are in memory anyway, so this only serves its writes.
-const CACHE_BYTES: u64 = 16 * 1024 * 1024;
+const CACHE_BYTES: u64 = 4 * 1024 * 1024;
 /// Free space below which nothing is written any more: sled cannot go on after a write that hit the end of the disk.
 const MIN_FREE: u64 = 8 * 1024 * 1024;
 /// sled's threads end within milliseconds; beyond this they hang.

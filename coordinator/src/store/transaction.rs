@@ -41,7 +41,10 @@ impl Transaction {
 
     pub fn put<T: Serialize + ?Sized>(mut self, key: Key, value: &T) -> Self {
         match serde_json::to_vec(value) {
-            Ok(bytes) => self.changes.push(Change::Put(key, bytes)),
+            // A copy without room to grow: it stays in memory.
+            Ok(bytes) => self
+                .changes
+                .push(Change::Put(key, bytes.as_slice().to_vec())),
             // Reported by the commit, so that a chain of puts needs no question marks.
             Err(error) => {
                 self.broken.get_or_insert(StoreError::Encode {

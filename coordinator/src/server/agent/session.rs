@@ -35,7 +35,7 @@ pub async fn serve(
         return;
     };
     let clean = listen(&parts, &session, &mut incoming, &shutdown).await;
-    parts.sessions.close(&session, clean).await;
+    Box::pin(parts.sessions.close(&session, clean)).await;
     tracing::info!(node = session.node.name, clean, "session ended");
 }
 
@@ -135,27 +135,34 @@ async fn listen(
     shutdown: &CancellationToken,
 ) -> bool {
     let old = sleep(lifetime(rand::random()));
-    tokio::pin!(old);
+    // Made once, not for each message: timers and tokens take locks that all sessions share.
+    let (ended, shutdown) = (session.ended.cancelled(), shutdown.cancelled());
+    let silence = sleep(LOST_AFTER);
+    tokio::pin!(old, ended, shutdown, silence);
     loop {
+        silence
+            .as_mut()
+            .reset(tokio::time::Instant::now() + LOST_AFTER);
         let received = tokio::select! {
+            biased;
             () = &mut old => {
                 let goodbye = goodbye("the session is as old as one may be, another follows");
                 let _ = parts.sessions.send(&session.node.name, goodbye);
                 return true;
             }
-            () = session.ended.cancelled() => return false,
-            () = shutdown.cancelled() => return false,
-            received = timeout(LOST_AFTER, incoming.message()) => received,
-        };
-        let message = match received {
-            Ok(Ok(Some(message))) => message.message,
-            Ok(Ok(None)) => return false,
-            Ok(Err(status)) => {
-                tracing::info!(node = session.node.name, %status, "session broke");
+            () = &mut ended => return false,
+            () = &mut shutdown => return false,
+            received = incoming.message() => received,
+            () = &mut silence => {
+                tracing::warn!(node = session.node.name, "nothing heard for too long");
                 return false;
             }
-            Err(_) => {
-                tracing::warn!(node = session.node.name, "nothing heard for too long");
+        };
+        let message = match received {
+            Ok(Some(message)) => message.message,
+            Ok(None) => return false,
+            Err(status) => {
+                tracing::info!(node = session.node.name, %status, "session broke");
                 return false;
             }
         };

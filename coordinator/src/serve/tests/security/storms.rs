@@ -13,7 +13,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_stream::StreamExt;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 const ROOM: Bound = Bound {
@@ -36,7 +35,7 @@ fn door(bench: &Bench, limits: Limits) -> Door {
     let mut accepted = listener::accept(listening, config, limits, stop.clone());
     tokio::spawn(async move {
         let mut kept = Vec::new();
-        while let Some(connection) = accepted.next().await {
+        while let Some(connection) = accepted.recv().await {
             kept.push(connection);
         }
     });

@@ -1,0 +1,99 @@
+//! HTTP/2 on connections that have shaken hands, by hyper itself. Tonic's server around it has a task of 8 KiB for each, and cuts an old
+//! one without telling its client first.
+
+use super::authorize::Authorized;
+use super::connection::{Connection, Peer};
+use hyper::body::Incoming;
+use hyper::server::conn::http2::Builder;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use quorate_proto::limits::{KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS};
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::body::Body;
+use tonic::service::Routes;
+use tower::Service;
+
+/// Calls at a time on one connection: a session, some fetches, a renewal.
+const MAX_STREAMS: u32 = 64;
+const MAX_HEADER_BYTES: u32 = 16 * 1024;
+
+/// Of a listener's connections.
+#[derive(Clone, Copy)]
+pub struct Terms {
+    /// Then the client is told to take another.
+    pub age: Duration,
+    /// For the calls that are under way then.
+    pub grace: Duration,
+    /// Bytes under way to us on one stream; twice as many on a connection.
+    pub window: u32,
+}
+
+/// Until `shutdown`, then until the calls under way have ended or their grace has.
+pub async fn serve(
+    mut connections: mpsc::Receiver<Connection>,
+    services: Authorized<Routes>,
+    terms: Terms,
+    shutdown: CancellationToken,
+) {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        .keep_alive_interval(Duration::from_secs(KEEPALIVE_INTERVAL_SECONDS))
+        .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
+        .initial_stream_window_size(terms.window)
+        .initial_connection_window_size(2 * terms.window)
+        .max_concurrent_streams(MAX_STREAMS)
+        .max_header_list_size(MAX_HEADER_BYTES);
+    let tasks = TaskTracker::new();
+    while let Some(Some(connection)) = shutdown.run_until_cancelled(connections.recv()).await {
+        // A token of its own: each look at one takes its lock.
+        let shutdown = shutdown.child_token();
+        tasks.spawn(one(&builder, connection, services.clone(), terms, shutdown));
+    }
+    tasks.close();
+    tasks.wait().await;
+}
+
+fn one(
+    builder: &Builder<TokioExecutor>,
+    Connection { stream, peer, pass }: Connection,
+    services: Authorized<Routes>,
+    terms: Terms,
+    shutdown: CancellationToken,
+) -> impl Future<Output = ()> + use<> {
+    let calls = Calls { services, peer };
+    let mut served = Box::pin(builder.serve_connection(TokioIo::new(stream), calls));
+    async move {
+        let _pass = pass;
+        match timeout(terms.age, shutdown.run_until_cancelled(&mut served)).await {
+            Ok(Some(Ok(()))) => return,
+            Ok(Some(Err(error))) => return tracing::debug!(%error, "a connection broke"),
+            Ok(None) | Err(_) => served.as_mut().graceful_shutdown(),
+        }
+        if timeout(terms.grace, served).await.is_err() {
+            tracing::debug!("closed a connection whose calls did not end");
+        }
+    }
+}
+
+/// Of one connection.
+struct Calls {
+    services: Authorized<Routes>,
+    peer: Peer,
+}
+
+impl hyper::service::Service<http::Request<Incoming>> for Calls {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = tonic::codegen::BoxFuture<Self::Response, Infallible>;
+
+    fn call(&self, mut request: http::Request<Incoming>) -> Self::Future {
+        request.extensions_mut().insert(self.peer.clone());
+        // Routes are always ready.
+        self.services.clone().call(request.map(Body::new))
+    }
+}
