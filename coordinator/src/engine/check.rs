@@ -7,6 +7,7 @@ use super::lower::Ground;
 use super::plan::current_facts;
 use super::records::ClusterRecord;
 use super::shared::Shared;
+use super::wishes::Wish;
 use super::{status, wants};
 use quorate_planner::intent::{Intent, NodeName};
 use quorate_planner::rotation::presence;
@@ -17,51 +18,54 @@ use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// A node's own checks are bounded to less than this; slower means that it is in trouble.
 const CHECK_SECONDS: u32 = 20;
+/// Ten thousand nodes that all take their full time are through before the command line gives up.
+const CHECKED_AT_ONCE: usize = 2_048;
 /// Largest validity that is signed for a user: longer ones belong to a renewal.
 const MAX_USER_SECONDS: u32 = 365 * 24 * 3600;
 
+/// Nodes of all clusters are asked side by side, and their lines follow in the order of the files.
 pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Problem> {
-    let records = if name.is_empty() {
-        shared.clusters()?
-    } else {
-        vec![shared.cluster(name)?.ok_or_else(|| unknown_cluster(name))?]
-    };
-    let mut lines = Vec::new();
-    for record in &records {
+    let mut parts: Vec<Vec<CheckLine>> = Vec::new();
+    let mut asked = JoinSet::new();
+    let mut answers = Vec::new();
+    for record in &shared.clusters_named(name)? {
         // Nothing of it is to run, or to be well yet.
         if let Some(problem) = super::shutdown::in_the_way(record) {
-            lines.push(CheckLine {
+            parts.push(vec![CheckLine {
                 category: "cluster".into(),
                 node: record.name.clone(),
                 finding: Some(finding("Stopped", Severity::Warning, Some(problem))),
-            });
+            }]);
             continue;
         }
-        let voters = voters(&shared.agents_of(record));
-        let asked: Vec<_> = record
-            .spec
-            .nodes
-            .iter()
-            .map(|node| {
-                let check = Check {
-                    voter: voters.contains(&node.peer_url()),
-                };
-                tokio::spawn(ask_node(
-                    Arc::clone(shared),
-                    record.clone(),
-                    node.config.name.clone(),
-                    check,
-                ))
-            })
-            .collect();
-        lines.extend(cluster_lines(shared, record)?);
-        for task in asked {
-            lines.extend(task.await.unwrap_or_default());
+        parts.push(cluster_lines(shared, record)?);
+        let (voters, intent) = (voters(&shared.agents_of(record)), wants::intent(record));
+        for node in &record.spec.nodes {
+            if asked.len() == CHECKED_AT_ONCE {
+                answers.extend(asked.join_next().await.and_then(Result::ok));
+            }
+            let voter = voters.contains(&node.peer_url());
+            let (name, check) = (&node.config.name, Action::Check(Check { voter }));
+            let order = ground(shared, record, &intent).order(name, CHECK_SECONDS, check);
+            let (place, lines) = (
+                parts.len(),
+                ask_node(Arc::clone(shared), name.clone(), order),
+            );
+            asked.spawn(async move { (place, lines.await) });
+            parts.push(Vec::new());
         }
     }
+    while let Some(answer) = asked.join_next().await {
+        answers.extend(answer.ok());
+    }
+    for (place, lines) in answers {
+        parts[place] = lines;
+    }
+    let lines = parts.into_iter().flatten().collect();
     Ok(CheckResponse { lines })
 }
 
@@ -79,17 +83,7 @@ fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
         .collect()
 }
 
-async fn ask_node(
-    shared: Arc<Shared>,
-    record: ClusterRecord,
-    node: String,
-    check: Check,
-) -> Vec<CheckLine> {
-    let order = ground(&shared, &record, &wants::intent(&record)).order(
-        &node,
-        CHECK_SECONDS,
-        Action::Check(check),
-    );
+async fn ask_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
     let answer = shared
         .ask(
             &node,
@@ -299,10 +293,9 @@ pub async fn sign_user(
     caller: &str,
     request: SignUserRequest,
 ) -> Result<SignUserResponse, Problem> {
-    let record = shared
-        .cluster(&request.cluster)?
+    let Wish { record, intent, .. } = shared
+        .wish(&request.cluster)?
         .ok_or_else(|| unknown_cluster(&request.cluster))?;
-    let intent = wants::intent(&record);
     let now = Time(shared.now_ms());
     let facts = current_facts(shared, &record, &intent, now)?;
     let member: NodeName = side::api_member(&facts, &intent).ok_or_else(|| {
@@ -355,7 +348,7 @@ pub async fn sign_user(
         authority_pem: result.authority_pem,
         endpoint: record.spec.cluster.endpoint.clone(),
         distribution: record.spec.cluster.distribution,
-        cluster: record.name,
+        cluster: record.name.clone(),
     })
 }
 

@@ -7,6 +7,7 @@ use super::handle::unknown_cluster;
 use super::homes::{Directory, Homes};
 use super::records::{ClusterRecord, OperationRecord, OrderRecord, SlotRecord};
 use super::snapshots::Failures;
+use super::status::Lately;
 use super::storage::Sayings;
 use super::wants::Needs;
 use super::watched::Watched;
@@ -60,6 +61,7 @@ pub struct Shared {
     asks: Mutex<BTreeMap<String, Ask>>,
     homes: Mutex<Directory>,
     wishes: Wishes,
+    pub(super) statuses: Lately,
     pub lives: Lives,
     pub storage: Sayings,
     pub snapshots: Failures,
@@ -109,6 +111,7 @@ impl Shared {
             asks: Mutex::default(),
             homes: Mutex::default(),
             wishes: Wishes::default(),
+            statuses: Lately::default(),
             lives: Lives::default(),
             storage: Sayings::default(),
             snapshots: Failures::default(),
@@ -156,6 +159,17 @@ impl Shared {
     /// For those who only read it, and often.
     pub(super) fn wish(&self, name: &str) -> Result<Option<Wish>, Problem> {
         self.wishes.get(&self.store, name).map_err(stored)
+    }
+
+    /// Of all clusters that can be read.
+    pub(super) fn wishes(&self) -> Vec<Wish> {
+        let names = self
+            .store
+            .revisions(&Prefix::all(Kind::Cluster))
+            .into_iter();
+        names
+            .filter_map(|(name, _)| self.wish(&name).ok()?)
+            .collect()
     }
 
     pub fn cluster_entry(&self, name: &str) -> Result<Option<Entry<ClusterRecord>>, Problem> {

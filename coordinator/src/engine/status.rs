@@ -1,7 +1,9 @@
 //! What `quorate status` shows, from the same facts that decisions are made from.
 
+mod lately;
 mod nodes;
 
+pub use lately::Lately;
 pub use nodes::roles;
 
 use super::agents::AgentState;
@@ -28,6 +30,7 @@ use quorate_planner::waiting::WaitingOn;
 use quorate_planner::{progress, quorum};
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Certificates that are shown: the first to end. All are in `quorate certificates`.
 const CERTIFICATES: usize = 20;
@@ -50,18 +53,19 @@ pub async fn status(shared: &Shared, request: &StatusRequest) -> Result<StatusRe
             tokio::task::yield_now().await;
         }
         // It may have been forgotten meanwhile.
-        let Some(wish) = shared.wish(&name)? else {
+        let Some(made) = recent(shared, &name)? else {
             continue;
         };
-        let mut cluster = one(shared, &wish.record, &wish.intent)?;
+        let (cluster, nodes) = &*made;
         let given: usize = match name == at {
             true => given.parse().unwrap_or_default(),
             false => 0,
         };
-        cluster.nodes.drain(..given.min(cluster.nodes.len()));
-        let more = cluster.nodes.len() > room;
-        cluster.nodes.truncate(room);
-        answer.clusters.push(cluster);
+        let more = nodes.len().saturating_sub(given) > room;
+        answer.clusters.push(ClusterStatus {
+            nodes: nodes.iter().skip(given).take(room).cloned().collect(),
+            ..cluster.clone()
+        });
         if more {
             answer.next_page_token = pages::token(&name, &(given + room).to_string());
             break;
@@ -69,6 +73,22 @@ pub async fn status(shared: &Shared, request: &StatusRequest) -> Result<StatusRe
         room -= answer.clusters.last().map_or(0, |it| it.nodes.len());
     }
     Ok(answer)
+}
+
+fn recent(shared: &Shared, cluster: &str) -> Result<Option<Arc<lately::Parts>>, Problem> {
+    let revision = shared.store.revision();
+    if let Some(made) = shared.statuses.get(cluster, revision, shared.now_ms()) {
+        return Ok(Some(made));
+    }
+    let Some(wish) = shared.wish(cluster)? else {
+        return Ok(None);
+    };
+    let status = one(shared, &wish.record, &wish.intent)?;
+    Ok(Some(shared.statuses.keep(
+        status,
+        revision,
+        shared.now_ms(),
+    )))
 }
 
 /// That one, which there must be; without a name all.

@@ -40,7 +40,7 @@ pub async fn run(shared: Arc<Shared>) {
         }
         let now_ms = shared.now_ms();
         lately.retain(|_, asked| now_ms.saturating_sub(asked.at_ms) < AGAIN_MS);
-        for record in shared.clusters().unwrap_or_default() {
+        for record in shared.wishes().into_iter().map(|wish| wish.record) {
             let Some(every) = record.spec.snapshots.every_seconds else {
                 continue;
             };
@@ -63,7 +63,7 @@ pub async fn run(shared: Arc<Shared>) {
             let snapshot = shared.new_id().to_string();
             taking.spawn(async move {
                 let results = take(&shared, &record, &snapshot, nodes).await;
-                (record.name, results)
+                (record.name.clone(), results)
             });
         }
     }

@@ -36,6 +36,7 @@ figures! {
     RAW_SYNCS: "raw_syncs", "appends with fdatasync", "/s", [];
     COMMITS: "commits", "durable commits, one after the other", "/s", [];
     COMMIT_SHARE: "commits_of_raw", "of the appends with fdatasync", "x", [AtLeast(0.9)];
+    SLOW_COMMIT_SHARE: "slow_commits_of_raw", "the same where a sync takes 5 ms", "x", [];
     GROUP_COMMITS: "group_commits", "durable commits, 64 callers", "/s", [];
     SLOW_GROUP_SHARE: "slow_group_commits_of_raw", "where a sync takes 5 ms, of the appends there", "x", [AtLeast(10.0)];
     CERTIFICATES: "certificates", "certificates signed, one core", "/s", [];
@@ -46,6 +47,8 @@ figures! {
     JOIN_CPU: "join_cpu", "CPU to join a worker", "ms", [AtMost(4.0)];
     JOIN_GROWTH: "join_growth", "CPU of a join, of that in the smallest cluster", "x", [AtMost(1.5)];
     JOIN_WALL: "join_wall", "all workers joined, orders take no time", "s", [];
+    LARGE_STATUS: "large_status", "the status of that cluster, all pages", "ms", [AtMost(1000.0)];
+    LARGE_CHECK: "large_check", "all its nodes checked", "ms", [];
 
     ORDER: "order", "one order, durable, idle", "ms", [AtMost(2.0)];
     ORDER_LOADED: "order_loaded", "the same at 1,000 heartbeats/s more", "ms", [AtMost(10.0)];

@@ -96,6 +96,16 @@ pub fn measure() -> Result<Vec<Ratio>> {
     let many = cpu(&fleet, || apply(&fleet, &nodes))? / MORE as f64;
     take("CPU of a join, in handshakes", many / handshake);
     take("CPU of a join, of that in a small cluster", many / few);
+    let operator = fleet.operator.clone();
+    let check = cpu(&fleet, || {
+        fleet
+            .block_on(async move { operator.check().await })?
+            .map(drop)
+    })?;
+    take(
+        "CPU of a node's check, in handshakes",
+        check / nodes.len() as f64 / handshake,
+    );
     Ok(ratios)
 }
 

@@ -5,7 +5,7 @@ use super::{MIB, SETTLED, figures};
 use crate::sim::cluster::{self, CONTROL_PLANES};
 use crate::sim::fleet::Node;
 use crate::sim::{Durations, Fleet};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -68,7 +68,29 @@ fn join(report: &mut Report, agents: usize) -> Result<f64> {
     report.one(&figures::JOIN_WALL, agents, Who::Quorate, wall)?;
     let cpu = each(cpu, agents - CONTROL_PLANES);
     report.one(&figures::JOIN_CPU, agents, Who::Quorate, cpu)?;
+    look(report, &scene.fleet, agents)?;
     Ok(cpu)
+}
+
+/// What people ask of a cluster of that size.
+fn look(report: &mut Report, fleet: &Fleet, agents: usize) -> Result<()> {
+    let (operator, begun) = (fleet.operator.clone(), Instant::now());
+    fleet.block_on(async move { operator.statuses().await })??;
+    report.one(
+        &figures::LARGE_STATUS,
+        agents,
+        Who::Quorate,
+        each(begun.elapsed(), 1),
+    )?;
+    let (operator, begun) = (fleet.operator.clone(), Instant::now());
+    let answered = fleet.block_on(async move { operator.check().await })??;
+    ensure!(answered == agents, "{answered} of {agents} were checked");
+    report.one(
+        &figures::LARGE_CHECK,
+        agents,
+        Who::Quorate,
+        each(begun.elapsed(), 1),
+    )
 }
 
 /// Milliseconds.

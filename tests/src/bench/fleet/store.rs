@@ -45,6 +45,7 @@ pub fn measure(report: &mut Report) -> Result<()> {
         (&figures::RAW_SYNCS, usual.raw),
         (&figures::COMMITS, usual.commits),
         (&figures::COMMIT_SHARE, usual.commits / usual.raw),
+        (&figures::SLOW_COMMIT_SHARE, slow.commits / slow.raw),
         (&figures::GROUP_COMMITS, usual.group),
         (&figures::SLOW_GROUP_SHARE, slow.group / slow.raw),
         (&figures::CERTIFICATES, certificates()?),

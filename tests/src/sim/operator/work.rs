@@ -4,8 +4,8 @@ use super::Operator;
 use anyhow::{Context, Result, ensure};
 use quorate_pki::KeyRequest;
 use quorate_proto::v1::{
-    ApplyRequest, ClusterStatus, PlanRequest, RevokeNodeRequest, SignUserRequest, StatusRequest,
-    StatusResponse, WatchOperationRequest,
+    ApplyRequest, CheckRequest, ClusterStatus, PlanRequest, RevokeNodeRequest, SignUserRequest,
+    StatusRequest, StatusResponse, WatchOperationRequest,
 };
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
@@ -32,6 +32,19 @@ impl Operator {
             }
             request.page_token = page.next_page_token;
         }
+    }
+
+    /// Returns how many agents have answered.
+    pub async fn check(&self) -> Result<usize> {
+        let answer = self.0.clone().check(CheckRequest::default()).await?;
+        let findings = answer
+            .into_inner()
+            .lines
+            .into_iter()
+            .filter_map(|it| it.finding);
+        Ok(findings
+            .filter(|it| it.name == "Agent" && it.problem.is_none())
+            .count())
     }
 
     pub async fn revoke(&self, node: &str) -> Result<()> {
