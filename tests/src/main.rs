@@ -14,6 +14,10 @@ use quorate_tests::faults;
 use quorate_tests::lab::Lab;
 use quorate_tests::simulation::command;
 
+/// Simulated agents and clients share their processors with what is measured.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[derive(Parser)]
 #[command(
     name = "lab",
@@ -147,7 +151,10 @@ struct Endpoint {
     /// Leave out the real hosts, which need root and some minutes
     #[arg(long)]
     simulated_only: bool,
-    /// One of the clients' 500 requests a second in so many opens a new connection. With 2 the clients alone keep two cores busy
+    /// The clients' requests a second, in steps of 50. With Kubernetes 500 keep two cores busy by themselves
+    #[arg(long, value_name = "COUNT", default_value_t = 500, value_parser = clap::value_parser!(u32).range(50..))]
+    rate: u32,
+    /// One of these requests in so many opens a new connection
     #[arg(long, value_name = "COUNT", default_value = "10")]
     handshake_every: std::num::NonZeroUsize,
     /// Simulated workers, one cluster after the other
@@ -186,7 +193,10 @@ fn main() -> Result<()> {
             Bench::Forming(Forming { rounds, out }) => bench::run(&bench::Options { rounds, out }),
             Bench::Endpoint(asked) => bench::endpoint::run(&bench::endpoint::Options {
                 real: !asked.simulated_only,
-                handshake_every: asked.handshake_every,
+                clients: bench::endpoint::Clients {
+                    rate: asked.rate,
+                    handshake_every: asked.handshake_every,
+                },
                 workers: asked.workers,
                 order_ms: asked.order_ms,
                 out: asked.out,

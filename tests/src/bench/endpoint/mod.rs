@@ -10,18 +10,18 @@ mod report;
 mod simulated;
 mod trail;
 
+pub use real::Clients;
+
 use crate::product::kubernetes;
 
 use anyhow::Result;
 use report::Report;
-use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 pub struct Options {
     /// Whether real hosts are to be moved too.
     pub real: bool,
-    /// One of their clients' requests in so many opens a new connection.
-    pub handshake_every: NonZeroUsize,
+    pub clients: Clients,
     /// Workers beside three control planes, one cluster after the other.
     pub workers: Vec<usize>,
     /// What every simulated order takes where the coordinator's own share is measured.
@@ -38,7 +38,7 @@ pub fn run(options: &Options) -> Result<()> {
     if options.real {
         let folder = kubernetes::given()?;
         report.distribution = if folder.is_some() { "kubeadm" } else { "etcd" };
-        report.moved = real::measure(folder.as_deref(), options.handshake_every)?;
+        report.moved = real::measure(folder.as_deref(), options.clients)?;
         report.write(&out)?;
     }
     for workers in &options.workers {

@@ -6,7 +6,7 @@ use super::report::{Moved, Way};
 use super::trail::{Trail, lasted};
 use crate::bench::bed::on_each;
 use crate::lab::{Host, Lab, eventually};
-use crate::product::load::{Access, Counts, DENSE, Load, Target, serves_as};
+use crate::product::load::{Access, Counts, Load, Target, serves_as};
 use crate::product::{Fleet, endpoint, etcd, file, haproxy, kubernetes};
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -30,15 +30,23 @@ const BEFORE: u64 = 500;
 /// What restarts comes back, or the recipe has failed.
 pub const BACK: Duration = Duration::from_secs(300);
 
+#[derive(Clone, Copy)]
+pub struct Clients {
+    /// Requests a second.
+    pub rate: u32,
+    /// One request in so many opens a new connection.
+    pub handshake_every: NonZeroUsize,
+}
+
 pub struct Bed {
     pub fleet: Fleet,
     pub access: Access,
     pub kubernetes: bool,
-    handshake_every: NonZeroUsize,
+    clients: Clients,
 }
 
 impl Bed {
-    fn form(folder: Option<&Path>, handshake_every: NonZeroUsize) -> Result<Self> {
+    fn form(folder: Option<&Path>, clients: Clients) -> Result<Self> {
         let lab = Lab::open()?;
         let names: Vec<&str> = MEMBERS.into_iter().chain(BALANCERS).collect();
         println!("forming three control planes behind a load balancer (not timed)");
@@ -75,7 +83,7 @@ impl Bed {
             fleet,
             access,
             kubernetes: folder.is_some(),
-            handshake_every,
+            clients,
         })
     }
 
@@ -110,13 +118,13 @@ fn has_started(member: &Host) -> Result<()> {
     })
 }
 
-pub fn measure(folder: Option<&Path>, handshake_every: NonZeroUsize) -> Result<Vec<Moved>> {
-    let bed = Bed::form(folder, handshake_every)?;
+pub fn measure(folder: Option<&Path>, clients: Clients) -> Result<Vec<Moved>> {
+    let bed = Bed::form(folder, clients)?;
     let target = |name: &str| anyhow::Ok(Target::ip(bed.fleet.node(name)?, bed.port()));
     let (lb1, lb2) = (target("lb1")?, target("lb2")?);
     endpoint::wait_in_line(&bed.fleet, CLUSTER, &lb1)?;
     let by_quorate = by_quorate(&bed, &lb1, &lb2)?;
-    println!("{by_quorate}");
+    println!("{by_quorate}\n{}", by_quorate.counts);
     let by_hand = by_hand(&bed, &lb2)?;
     println!("{by_hand}");
     Ok(vec![by_quorate, by_hand])
@@ -131,7 +139,7 @@ fn by_quorate(bed: &Bed, from: &Target, to: &Target) -> Result<Moved> {
     load.through(to)?;
     endpoint::reached(fleet, CLUSTER, "soak")?;
     // Clients take their time, which is what the soak is for.
-    load.answered(BEFORE, ANSWERED)?;
+    enough(&load)?;
     load.not_through(from)?;
     let asked_ms = now_ms()?;
     endpoint::change(fleet, CLUSTER, &["drop"])?;
@@ -203,16 +211,20 @@ fn begin_load(bed: &Bed, through: &Target) -> Result<Load> {
         bed.access.clone(),
         std::slice::from_ref(through),
     )?;
-    load.handshake_every(bed.handshake_every);
-    load.at_rate(DENSE);
+    load.handshake_every(bed.clients.handshake_every);
+    load.at_rate(bed.clients.rate);
     load.answered(BEFORE, ANSWERED)?;
     Ok(load)
 }
 
 fn end_load(load: Load) -> Result<Counts> {
-    let missing = REQUESTS.saturating_sub(load.counts().sent);
-    load.answered(missing.max(BEFORE), ANSWERED)?;
+    enough(&load)?;
     load.finish()
+}
+
+fn enough(load: &Load) -> Result<()> {
+    let missing = REQUESTS.saturating_sub(load.counts().sent);
+    load.answered(missing.max(BEFORE), ANSWERED)
 }
 
 /// It neither helps the plain recipe nor takes back what that does.
