@@ -83,6 +83,8 @@ impl Twin {
         let at_it: Vec<_> = nodes.iter().filter(|it| it["connected"] == true).collect();
         ensure!(at_it.is_empty(), "nodes at the copy: {at_it:?}");
         scene.fleet.wait_none_lost()?;
+        // So that it forgets this address: it would go to the next copy while the coordinator restarts, and stay until its session ends.
+        scene.fleet.enroll_again(scene.fleet.node(LED)?)?;
         Ok("the copy stepped back".to_owned())
     }
 }
