@@ -64,6 +64,13 @@ fn returns_without_an_agent(fleet: &Fleet) -> Result<()> {
     lb.ok(["systemctl", "start", "quorate-agent"])?;
     let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    // It was the only one.
+    let operations = fleet.json(&["operation", "list"])?;
+    let shown = &operations["operations"][0]["measured"];
+    ensure!(
+        shown["lost"] == 0 && shown["longest_gap_ms"].as_u64() >= Some(1_000),
+        "{shown}"
+    );
     fleet.wait_health("prod", "healthy", SOON).map(drop)
 }
 

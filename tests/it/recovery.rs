@@ -169,14 +169,14 @@ fn snapshots_of_two_members_are_whole_and_agents_find_another_coordinator() -> R
     found_elsewhere(&fleet, n3)
 }
 
-/// The coordinator comes back at the second address that its agents were given, and nobody tells them.
+/// The coordinator comes back at the second address that its agents were given, a name, and nobody tells them.
 fn found_elsewhere(fleet: &Fleet, new: &Host) -> Result<()> {
     let old = &fleet.coordinator;
     fleet.quorate(&["backup", BACKUP])?;
     new.write(BACKUP, old.read(BACKUP)?, 0o600)?;
     old.power_cut()?;
     new.install_debs(&[&packages::packages()?.coordinator])?;
-    let advertise = format!("{}:7443", new.ip());
+    let advertise = format!("{}:7443", new.name());
     new.ok(["quorate", "restore", BACKUP, "--advertise", &advertise])?;
     let since = Instant::now();
     eventually(SOON * 2, "all agents to find the new one", || {

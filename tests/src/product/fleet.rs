@@ -27,7 +27,7 @@ impl Fleet {
         Self::also_at(lab, nodes, None)
     }
 
-    /// The same; agents are told from the start that the coordinator may be at that node's address too.
+    /// The same; agents are told from the start that the coordinator may be under that node's name too.
     pub fn also_at(lab: Lab, nodes: &[&str], second: Option<&str>) -> Result<Self> {
         let names: Vec<&str> = std::iter::once(COORDINATOR)
             .chain(nodes.iter().copied())
@@ -49,7 +49,7 @@ impl Fleet {
         self.coordinator.install_debs(&[&packages()?.coordinator])?;
         let mut at = vec![format!("{}:{PORT}", self.coordinator.ip())];
         if let Some(second) = second {
-            at.push(format!("{}:{PORT}", self.node(second)?.ip()));
+            at.push(format!("{second}:{PORT}"));
         }
         let mut init = vec!["init"];
         init.extend(at.iter().flat_map(|it| ["--advertise", it]));
