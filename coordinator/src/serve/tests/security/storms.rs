@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -22,6 +23,8 @@ const ROOM: Bound = Bound {
 
 /// A listener of its own, whose connections are taken and kept.
 struct Door {
+    /// Handshakes that have ended on its side too, and hold no place any more.
+    inside: watch::Receiver<usize>,
     address: SocketAddr,
     _open: DropGuard,
 }
@@ -33,14 +36,17 @@ fn door(bench: &Bench, limits: Limits) -> Door {
     let authority = Arc::clone(&bench.daemon.parts.authority);
     let config = move || authority.mutual_config();
     let mut accepted = listener::accept(listening, config, limits, stop.clone());
+    let (count, inside) = watch::channel(0);
     tokio::spawn(async move {
         let mut kept = Vec::new();
         while let Some(connection) = accepted.recv().await {
             kept.push(connection);
+            count.send_replace(kept.len());
         }
     });
     Door {
         address,
+        inside,
         _open: stop.drop_guard(),
     }
 }
@@ -126,6 +132,7 @@ async fn agents_that_find_no_place_are_told_so_and_operators_have_their_own() {
         },
     );
     assert_eq!(come(door.address, &node.material).await, Ok(()));
+    until(async || *door.inside.borrow() == 1).await;
     let mut held = Vec::new();
     for _ in 0..3 {
         held.push(stuck(door.address, &node.material).await);
@@ -133,6 +140,7 @@ async fn agents_that_find_no_place_are_told_so_and_operators_have_their_own() {
     let busy = TlsError::AlertReceived(AlertDescription::InternalError);
     assert_eq!(come(door.address, &node.material).await, Err(busy.clone()));
     assert_eq!(come(door.address, &bench.admin).await, Ok(()));
+    until(async || *door.inside.borrow() == 2).await;
     // The other way round as well.
     let _held = stuck(door.address, &bench.admin).await;
     assert_eq!(come(door.address, &bench.admin).await, Err(busy));
