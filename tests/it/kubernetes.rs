@@ -14,20 +14,7 @@ use std::time::{Duration, Instant};
 pub const FORM: Duration = Duration::from_secs(540);
 
 pub fn fleet(folder: &Path, nodes: &[&str]) -> Result<Fleet> {
-    let lab = Lab::open()?;
-    let debs = lab.debs(&["haproxy"])?;
-    let tools = lab.debs(&["etcd-client"])?;
-    let fleet = Fleet::new(lab, nodes)?;
-    fleet.add_artifacts(&debs)?;
-    kubernetes::add_artifacts(&fleet, folder)?;
-    // etcdctl, for the tests' own look at the members.
-    let tools: Vec<_> = std::fs::read_dir(tools)?
-        .filter_map(|entry| Some(entry.ok()?.path()))
-        .collect();
-    for node in &fleet.nodes {
-        node.install_debs(&tools)?;
-    }
-    Ok(fleet)
+    kubernetes::fleet(Lab::open()?, folder, nodes)
 }
 
 pub fn all_ready(fleet: &Fleet, names: &[&str]) -> Result<()> {

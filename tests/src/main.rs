@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use quorate_tests::bench;
 use quorate_tests::bench::fleet::Part;
-use quorate_tests::faults;
+use quorate_tests::faults::{self, distribution::Distribution};
 use quorate_tests::lab::Lab;
 use quorate_tests::simulation::command;
 
@@ -79,21 +79,24 @@ struct Simulate {
 
 #[derive(clap::Args)]
 struct Faults {
-    /// Only rows whose "FAULT: OPERATION: STEP" contains this; given again: this too
+    /// What the cluster is made of
+    #[arg(long, default_value = "etcd")]
+    distribution: Distribution,
+    /// Only rows whose "FAULT: OPERATION: STEP" contains this, or one of "THIS|THAT"; given again: this too
     #[arg(long, value_name = "WORDS")]
     only: Vec<String>,
-    /// Labs side by side; they wait most of the time
-    #[arg(long, default_value = "4", value_name = "COUNT")]
-    jobs: std::num::NonZeroUsize,
+    /// Labs side by side [default: 4 of etcd, 1 of kubeadm]
+    #[arg(long, value_name = "COUNT")]
+    jobs: Option<std::num::NonZeroUsize>,
     /// Begin no row after so long; --resume goes on
     #[arg(long, value_name = "MINUTES")]
     minutes: Option<u64>,
     /// Keep the rows that are there, and run only those that are missing or were not survived
     #[arg(long)]
     resume: bool,
-    /// The folder of the table, as table.md and table.json
-    #[arg(long, default_value = "target/faults", value_name = "FOLDER")]
-    out: PathBuf,
+    /// The folder of the table, as table.md and table.json [default: target/faults/DISTRIBUTION]
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
@@ -181,12 +184,15 @@ fn main() -> Result<()> {
         Verb::Demo => quorate_tests::demo::run(),
         Verb::Faults(asked) => faults::run(&faults::Wanted {
             only: asked.only,
-            jobs: asked.jobs,
+            distribution: asked.distribution,
+            jobs: asked.jobs.unwrap_or(asked.distribution.labs()),
             time: asked
                 .minutes
                 .map(|minutes| Duration::from_secs(60 * minutes)),
             resume: asked.resume,
-            out: asked.out,
+            out: asked
+                .out
+                .unwrap_or_else(|| PathBuf::from("target/faults").join(asked.distribution.name())),
         }),
         Verb::Simulate(asked) => simulate(asked),
         Verb::Bench { what, forming } => match what.unwrap_or(Bench::Forming(forming)) {

@@ -1,4 +1,4 @@
-//! Faults at every step of what changes a cluster, on real hosts with the etcd distribution: `tests/run faults`.
+//! Faults at every step of what changes a cluster, on real hosts with either [`distribution`]: `tests/run faults`.
 //!
 //! A cluster is formed, and four operations go round on it: join, rotate, replace, remove. Each is struck by one fault, as an agent takes a
 //! certain order or all the time. Then nobody lends a hand, and it is judged: did the operation end well, did etcd's member list stay in
@@ -12,6 +12,7 @@
 mod client;
 mod clock;
 mod disks;
+pub mod distribution;
 mod events;
 mod expired;
 mod journals;
@@ -27,6 +28,7 @@ mod writer;
 
 use crate::lab::Lab;
 use anyhow::{Result, bail, ensure};
+use distribution::Distribution;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use operation::Operation;
@@ -44,7 +46,8 @@ const CHOICE: usize = 4 * Operation::ALL.len();
 
 /// What of the matrix is gone through.
 pub struct Wanted {
-    /// Only rows whose name contains all of these words.
+    pub distribution: Distribution,
+    /// Only rows that each of these names: [`Place::is_named`].
     pub only: Vec<String>,
     /// Labs side by side.
     pub jobs: NonZeroUsize,
@@ -59,13 +62,14 @@ pub struct Wanted {
 /// Prints each row as it comes, and the table at the end; an error if any fault was not survived.
 pub fn run(wanted: &Wanted) -> Result<()> {
     let table = Table::open(&wanted.out, wanted.resume)?;
-    let mut due = Place::all();
-    due.retain(|it| wanted.only.iter().all(|word| it.to_string().contains(word)));
+    let mut due = Place::all(wanted.distribution);
+    due.retain(|it| wanted.only.iter().all(|words| it.is_named(words)));
     ensure!(!due.is_empty(), "there are no such rows");
     due.retain(|place| !table.is_survived(place));
     println!("{} rows to go", due.len());
     let jobs = wanted.jobs.get().min(due.len());
     let run = Run {
+        distribution: wanted.distribution,
         due: Mutex::new(due),
         table: Mutex::new(table),
         end: wanted.time.map(|time| Instant::now() + time),
@@ -85,7 +89,7 @@ pub fn run(wanted: &Wanted) -> Result<()> {
 pub fn some(places: &[Place]) -> Result<()> {
     let out = tempfile::tempdir()?;
     let mut table = Table::open(out.path(), false)?;
-    let mut scene = Scene::new(Lab::open_beside()?, false)?;
+    let mut scene = Scene::new(Lab::open_beside()?, Distribution::Etcd, false)?;
     for place in places {
         table.push(scene.row(place)?)?;
     }
@@ -94,6 +98,7 @@ pub fn some(places: &[Place]) -> Result<()> {
 }
 
 struct Run {
+    distribution: Distribution,
     due: Mutex<Vec<Place>>,
     table: Mutex<Table>,
     end: Option<Instant>,
@@ -121,9 +126,13 @@ impl Run {
     fn work(&self, lab: usize) -> Result<()> {
         let mut kept: Option<Scene> = None;
         while let Some(place) = self.next(kept.as_ref()) {
-            let mut scene = match kept.take() {
+            let rewinds = self.distribution.rewinds();
+            let usable = kept
+                .take()
+                .filter(|_| rewinds || place.operation != Operation::Form);
+            let mut scene = match usable {
                 Some(scene) => scene,
-                None => Scene::new(Lab::open_numbered(lab)?, true)?,
+                None => Scene::new(Lab::open_numbered(lab)?, self.distribution, rewinds)?,
             };
             let row = scene.row(&place);
             let mut table = lock(&self.table);

@@ -1,5 +1,6 @@
 //! What is struck, and between which machines.
 
+use super::distribution::Distribution;
 use super::place::Moment::{self, Order};
 
 pub const CLUSTER: &str = "prod";
@@ -44,7 +45,29 @@ impl Operation {
     }
 
     /// Its orders that change a machine or the cluster; first the one at which most is at stake.
-    pub fn steps(self) -> &'static [Moment] {
+    pub fn steps(self, distribution: Distribution) -> Vec<Moment> {
+        match distribution {
+            Distribution::Etcd => self.common_steps().to_vec(),
+            Distribution::Kubeadm => [self.common_steps(), self.kubernetes_steps()].concat(),
+        }
+    }
+
+    fn kubernetes_steps(self) -> &'static [Moment] {
+        match self {
+            Operation::Form => &[Order("finish-member", 1), Order("apply-manifests", 1)],
+            Operation::Join => &[Order("configure-node", 1)],
+            Operation::Rotate => &[
+                Order("set-cluster-endpoint", 1),
+                Order("set-node-endpoint", 2),
+                Order("restart-kube-proxy", 1),
+            ],
+            Operation::Replace | Operation::Remove => {
+                &[Order("drain-node", 1), Order("delete-node", 1)]
+            }
+        }
+    }
+
+    fn common_steps(self) -> &'static [Moment] {
         match self {
             // The third member comes as any does that joins.
             Operation::Form => &[

@@ -1,5 +1,6 @@
 //! The rows of the matrix: which fault strikes which operation, and when.
 
+use super::distribution::Distribution;
 use super::operation::Operation;
 use super::strike::{Span, Strike};
 use super::transitions;
@@ -30,12 +31,18 @@ impl Place {
         }
     }
 
+    /// Whether its name contains these words, or one of several that `|` parts.
+    pub fn is_named(&self, words: &str) -> bool {
+        let name = self.to_string();
+        words.split('|').any(|it| name.contains(it))
+    }
+
     /// Each fault in each operation once before any of them twice: a run that is cut short has seen something of all.
-    pub fn all() -> Vec<Place> {
+    pub fn all(distribution: Distribution) -> Vec<Place> {
         let mut all = Vec::new();
         for strike in Strike::ALL {
             for operation in Operation::ALL {
-                let moments = moments(strike, operation).into_iter();
+                let moments = moments(strike, &operation.steps(distribution)).into_iter();
                 all.extend(
                     moments
                         .map(|it| Place::new(strike, operation, it))
@@ -48,10 +55,10 @@ impl Place {
     }
 }
 
-fn moments(strike: Strike, operation: Operation) -> Vec<Moment> {
+fn moments(strike: Strike, steps: &[Moment]) -> Vec<Moment> {
     match strike.span() {
-        Span::EachStep => operation.steps().to_vec(),
-        Span::OneStep => operation.steps()[..1].to_vec(),
+        Span::EachStep => steps.to_vec(),
+        Span::OneStep => steps[..1].to_vec(),
         Span::EachWrite => (1..=transitions::LIFE).map(Moment::Write).collect(),
         Span::SomeWrites => vec![Moment::Write(transitions::LIFE / 2)],
         Span::Throughout => vec![Moment::Throughout],
@@ -84,7 +91,7 @@ mod tests {
     /// A table that is gone on with knows its rows by them.
     #[test]
     fn no_two_places_have_one_name() {
-        let all = Place::all();
+        let all = Place::all(Distribution::Kubeadm);
         let names: BTreeSet<String> = all.iter().map(Place::to_string).collect();
         assert_eq!(names.len(), all.len());
     }

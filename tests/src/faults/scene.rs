@@ -1,6 +1,7 @@
 //! The hosts, and an operation gone through on them.
 
 use super::client::Client;
+use super::distribution::Distribution;
 use super::events;
 use super::journals::Journals;
 use super::operation::{CLUSTER, JOINER, MEMBERS, Operation, SUCCESSOR};
@@ -10,13 +11,12 @@ use super::writer::{Writer, Writes};
 use crate::lab::{Host, Lab, eventually};
 use crate::product::load::Target;
 use crate::product::observer::Observer;
-use crate::product::{Fleet, etcd, file};
+use crate::product::{Fleet, etcd};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-const PACKAGES: [&str; 3] = ["etcd-server", "etcd-client", "haproxy"];
 /// What a fault needs on a host.
 const TOOLS: [&str; 1] = ["strace"];
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
@@ -28,6 +28,7 @@ const CONVERGE_STRUCK: Duration = Duration::from_secs(180);
 
 pub struct Scene {
     pub fleet: Fleet,
+    distribution: Distribution,
     tools: PathBuf,
     writer: Option<Writer>,
     /// Which load balancer the endpoint is at.
@@ -47,16 +48,14 @@ enum Stage {
 
 impl Scene {
     /// `again`: it is to be made fresh again later.
-    pub fn new(lab: Lab, again: bool) -> Result<Self> {
-        let debs = lab.debs(&PACKAGES)?;
+    pub fn new(lab: Lab, distribution: Distribution, again: bool) -> Result<Self> {
         let tools = lab.debs(&TOOLS)?;
         let names: Vec<&str> = (MEMBERS.into_iter().chain([JOINER, SUCCESSOR]))
             .chain(BALANCERS)
             .collect();
-        let fleet = Fleet::new(lab, &names)?;
-        fleet.add_artifacts(&debs)?;
         let scene = Scene {
-            fleet,
+            fleet: distribution.fleet(lab, &names)?,
+            distribution,
             tools,
             writer: None,
             at: 0,
@@ -194,21 +193,14 @@ impl Scene {
     }
 
     fn text(&self, members: &[&str]) -> Result<String> {
-        let hosts: Result<Vec<&Host>> = members.iter().map(|it| self.fleet.node(it)).collect();
-        let balancers: Result<Vec<&Host>> =
-            BALANCERS.iter().map(|it| self.fleet.node(it)).collect();
         let endpoint = self.balancer(self.at)?.to_string();
-        Ok(file::etcd_at(
-            CLUSTER,
-            Some(&endpoint),
-            &hosts?,
-            &balancers?,
-        ))
+        self.distribution
+            .file(&self.fleet, &endpoint, members, &BALANCERS)
     }
 
     fn balancer(&self, which: usize) -> Result<Target> {
         let host = self.fleet.node(BALANCERS[which])?;
-        Ok(Target::ip(host, 2379))
+        Ok(Target::ip(host, self.distribution.port()))
     }
 
     /// Without a fault.
@@ -354,7 +346,9 @@ impl Scene {
         eventually(ANSWER, &format!("the voters {wanted:?}"), || {
             let voters = etcd::voters(host)?;
             ensure!(voters == wanted, "{voters:?}");
-            Ok(Some(()))
+            self.distribution
+                .consists_of(&self.fleet, &wanted)
+                .map(Some)
         })?;
         let healthy = self.fleet.wait_health(CLUSTER, "healthy", CONVERGE);
         healthy.map(drop)

@@ -1,7 +1,7 @@
 //! Real Kubernetes: a folder of binaries, images, packages and manifests that the user of the tests names.
 
 use super::Fleet;
-use crate::lab::Host;
+use crate::lab::{Host, Lab};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -62,6 +62,23 @@ pub fn given_or_skip(test: &str) -> Result<Option<PathBuf>> {
         );
     }
     Ok(folder)
+}
+
+/// Enrolled hosts, and a coordinator that has all of the folder.
+pub fn fleet(lab: Lab, folder: &Path, nodes: &[&str]) -> Result<Fleet> {
+    let debs = lab.debs(&["haproxy"])?;
+    let tools = lab.debs(&["etcd-client"])?;
+    let fleet = Fleet::new(lab, nodes)?;
+    fleet.add_artifacts(&debs)?;
+    add_artifacts(&fleet, folder)?;
+    // etcdctl, for the tests' own look at the members.
+    let tools: Vec<_> = std::fs::read_dir(tools)?
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .collect();
+    for node in &fleet.nodes {
+        node.install_debs(&tools)?;
+    }
+    Ok(fleet)
 }
 
 pub fn add_artifacts(fleet: &Fleet, folder: &Path) -> Result<()> {

@@ -1,0 +1,105 @@
+//! What differs between a cluster of etcd alone and one of real Kubernetes.
+
+use super::operation::{CLUSTER, MEMBERS};
+use crate::lab::{Host, Lab};
+use crate::product::{Fleet, file, kubernetes};
+use anyhow::{Context, Result, ensure};
+use std::num::NonZeroUsize;
+
+const PACKAGES: [&str; 3] = ["etcd-server", "etcd-client", "haproxy"];
+/// Labs of etcd wait most of the time.
+const ETCD_LABS: NonZeroUsize = NonZeroUsize::new(4).unwrap();
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Distribution {
+    Etcd,
+    /// From the folder that QUORATE_KUBERNETES names
+    Kubeadm,
+}
+
+impl Distribution {
+    pub fn name(self) -> &'static str {
+        match self {
+            Distribution::Etcd => "etcd",
+            Distribution::Kubeadm => "kubeadm",
+        }
+    }
+
+    /// How many two cores carry side by side.
+    pub fn labs(self) -> NonZeroUsize {
+        match self {
+            Distribution::Etcd => ETCD_LABS,
+            Distribution::Kubeadm => NonZeroUsize::MIN,
+        }
+    }
+
+    pub(super) fn port(self) -> u16 {
+        match self {
+            Distribution::Etcd => 2379,
+            Distribution::Kubeadm => 6443,
+        }
+    }
+
+    /// Whether a disk that was saved holds all that a cluster leaves behind: containerd's and kubelet's folders are not on it.
+    pub(super) fn rewinds(self) -> bool {
+        self == Distribution::Etcd
+    }
+
+    /// Enrolled hosts, and a coordinator that has what they are to install.
+    pub(super) fn fleet(self, lab: Lab, nodes: &[&str]) -> Result<Fleet> {
+        match self {
+            Distribution::Etcd => {
+                let debs = lab.debs(&PACKAGES)?;
+                let fleet = Fleet::new(lab, nodes)?;
+                fleet.add_artifacts(&debs)?;
+                Ok(fleet)
+            }
+            Distribution::Kubeadm => {
+                let missing =
+                    "QUORATE_KUBERNETES names no folder of Kubernetes binaries and images";
+                kubernetes::fleet(lab, &kubernetes::given()?.context(missing)?, nodes)
+            }
+        }
+    }
+
+    pub(super) fn file(
+        self,
+        fleet: &Fleet,
+        endpoint: &str,
+        members: &[&str],
+        balancers: &[&str],
+    ) -> Result<String> {
+        let at = Some(endpoint);
+        let hosts = |names: &[&str]| -> Result<Vec<&Host>> {
+            names.iter().map(|it| fleet.node(it)).collect()
+        };
+        match self {
+            Distribution::Etcd => Ok(file::etcd_at(
+                CLUSTER,
+                at,
+                &hosts(members)?,
+                &hosts(balancers)?,
+            )),
+            Distribution::Kubeadm => {
+                kubernetes::file_at(fleet, CLUSTER, at, members, &[], balancers)
+            }
+        }
+    }
+
+    /// Above etcd: Kubernetes has a Node for each of them and for nobody else, and all are Ready and take pods.
+    pub(super) fn consists_of(self, fleet: &Fleet, members: &[&str]) -> Result<()> {
+        if self == Distribution::Etcd {
+            return Ok(());
+        }
+        let listed =
+            kubernetes::kubectl(fleet.node(MEMBERS[0])?, &["get", "nodes", "--no-headers"])?;
+        let nodes = listed
+            .lines()
+            .map(|it| it.split_whitespace().take(3).collect::<Vec<_>>());
+        ensure!(
+            nodes.eq(members.iter().map(|it| [*it, "Ready", "control-plane"])),
+            "{listed}"
+        );
+        Ok(())
+    }
+}
