@@ -4,6 +4,8 @@
 //! that have heard the newer one refuse the older one, and tell it so with a proof that only a holder of the authority's
 //! key can make: a single node cannot talk a coordinator out of its office. What was superseded stays so after a restart.
 
+pub mod machine;
+
 use crate::authority::Authority;
 use crate::store::{Key, Store, StoreError, Transaction};
 use quorate_proto::limits::EPOCH_TENURE_SHIFT;
@@ -33,6 +35,7 @@ pub fn superseded_key() -> Key {
 impl Tenure {
     /// Durably begins a run: its epoch is higher than that of any earlier one.
     pub async fn begin(store: Arc<Store>, authority: Arc<Authority>) -> Result<Self, Problem> {
+        machine::claim(&store).await?;
         let epoch = next_epoch(&store).await?;
         let newer: Option<u64> = store.read(&superseded_key())?;
         let tenure = Tenure {

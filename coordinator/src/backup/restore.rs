@@ -12,7 +12,7 @@ use crate::files::{make_folder, problem, write_atomic};
 use crate::init::{as_owner, config_for, config_text, first_admin, hand_over};
 use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
-use crate::tenure::{restored_key, superseded_key};
+use crate::tenure::{machine, restored_key, superseded_key};
 use quorate_planner::facts::ChangeKind;
 use quorate_planner::shutdown::Wanted;
 use quorate_proto::v1::{ArtifactRef, Problem};
@@ -200,6 +200,7 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
         .change
         .put(restored_key(), &restored)
         .delete(superseded_key())
+        .delete(machine::key())
         .audit(WHO, "restore", detail);
     let mut tokens = 0;
     for (id, mut token) in store.scan::<TokenRecord>(&Prefix::all(Kind::Token))? {

@@ -19,6 +19,9 @@ const TAKE: &str = "set -e; systemctl kill -s STOP quorate-coordinator; trap 'sy
     tar -C / --exclude=var/lib/quorate/artifacts -cf /root/copy.tar var/lib/quorate etc/quorate";
 /// What a second one on the same state says.
 const IN_USE: &str = "another coordinator uses";
+/// And one on a copy of it.
+const COPIED: &str = "another machine's coordinator";
+const MACHINE_ID: &str = "/etc/machine-id";
 
 /// Removed with this.
 pub struct Twin(Host);
@@ -30,19 +33,23 @@ impl Twin {
         Ok(twin)
     }
 
-    /// A second one on the same state is refused. The copy runs, then the coordinator dies and comes back newer than the copy, and one
-    /// node is led to the copy: which gets to know that it is not the one.
+    /// A second one is refused, on the same state and on a copy. As a clone of the machine it runs; then the coordinator dies and comes back
+    /// newer than the copy, and one node is led to the copy: which gets to know that it is not the one.
     pub fn start(self, scene: &Scene) -> Result<After> {
         let coordinator = &scene.fleet.coordinator;
-        refused_on_the_same_state(coordinator)?;
+        refused(coordinator, IN_USE)?;
         coordinator.ok(["sh", "-c", TAKE])?;
         self.0.write(COPY, coordinator.read(COPY)?, 0o600)?;
         let (from, to) = (coordinator.ip(), self.0.ip());
-        let start = format!(
+        let unpack = format!(
             "set -e; tar -C / --no-same-owner -xf {COPY}; chown -R quorate: /var/lib/quorate; \
-             sed -i s/{from}/{to}/g /etc/quorate/coordinator.yaml /etc/quorate/context.yaml; systemctl start quorate-coordinator"
+             sed -i s/{from}/{to}/g /etc/quorate/coordinator.yaml /etc/quorate/context.yaml"
         );
-        self.0.ok(["sh", "-c", &start])?;
+        self.0.ok(["sh", "-c", &unpack])?;
+        refused(&self.0, COPIED)?;
+        self.0
+            .write(MACHINE_ID, coordinator.read(MACHINE_ID)?, 0o644)?;
+        self.0.ok(["systemctl", "start", COORDINATOR])?;
         eventually(SOON, "the copy to run", || {
             self.quorate(&["nodes"]).map(Some)
         })?;
@@ -97,12 +104,12 @@ impl Drop for Twin {
     }
 }
 
-fn refused_on_the_same_state(coordinator: &Host) -> Result<()> {
+fn refused(host: &Host, why: &str) -> Result<()> {
     let serve = ["runuser", "-u", "quorate", "--", "quorate", "serve"];
-    let second = coordinator.run_within(SOON, serve)?;
+    let second = host.run_within(SOON, serve)?;
     ensure!(
-        !second.success() && second.stderr.contains(IN_USE),
-        "a second one on the same state: {second:?}"
+        !second.success() && second.stderr.contains(why),
+        "a second one on {host}: {second:?}"
     );
     Ok(())
 }
