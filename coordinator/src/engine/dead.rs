@@ -18,7 +18,6 @@ use quorate_planner::time::Time;
 use quorate_proto::limits::REPORT_AT_WORK_MS;
 use quorate_proto::v1::{EtcdView, KubeView};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// In whose name the audit trail says it.
 const WHO: &str = "coordinator";
@@ -227,50 +226,4 @@ pub fn put_back(record: &mut ClusterRecord, node: &str, transaction: Transaction
     record.out_of_service.remove(node);
     let detail = format!("{}: {node} is back", record.name);
     transaction.audit(WHO, "node-in-service", detail)
-}
-
-/// What the loops last saw, for those who only look: since when takes time to learn. Of silent nodes, and of the address that goes.
-#[derive(Default)]
-pub struct Lives(Mutex<BTreeMap<String, Seen>>);
-
-#[derive(Default)]
-struct Seen {
-    lives: BTreeMap<NodeName, Life>,
-    quiet_since: Option<Time>,
-}
-
-impl Lives {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Seen>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub fn keep(&self, cluster: &str, facts: &Facts) {
-        let silent = facts
-            .nodes
-            .iter()
-            .filter(|(_, node)| node.life.lease.known().is_some());
-        let seen = Seen {
-            lives: silent
-                .map(|(name, node)| (name.clone(), node.life.clone()))
-                .collect(),
-            quiet_since: facts.quiet_since,
-        };
-        self.lock().insert(cluster.to_owned(), seen);
-    }
-
-    pub fn recall(&self, cluster: &str, facts: &mut Facts) {
-        let all = self.lock();
-        let Some(seen) = all.get(cluster) else {
-            return;
-        };
-        facts.quiet_since = seen.quiet_since;
-        for (name, life) in &seen.lives {
-            if let Some(node) = facts.nodes.get_mut(name) {
-                node.life = Life {
-                    silent_since: node.life.silent_since.clone(),
-                    ..life.clone()
-                };
-            }
-        }
-    }
 }

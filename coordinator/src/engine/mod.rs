@@ -16,7 +16,7 @@
 //!   to no node.
 //! - [`formed`]: what a coordinator that was restored learns of its clusters.
 //! - [`homes`]: which cluster a node is part of; [`watching`]: tells watchers what is new in the clusters' state; [`watched`]: in an operation.
-//! - [`api`]: what operators may call; [`handle`]: does it; [`plan`], [`status`], [`check`]: their answers.
+//! - [`api`]: what operators may call; [`handle`]: does it; [`plan`], [`status`], [`check`]: their answers, and [`since`] what these take from the loop.
 
 pub mod agents;
 pub mod api;
@@ -58,6 +58,7 @@ mod set_up;
 mod settle;
 pub mod shared;
 mod shutdown;
+mod since;
 mod snapshots;
 mod status;
 mod storage;

@@ -207,7 +207,7 @@ pub fn facts_of(
         now,
     };
     let mut facts = observe::facts(&sources, &mut Tracker::default());
-    shared.lives.recall(&record.name, &mut facts);
+    shared.since.recall(&record.name, &mut facts);
     Ok(facts)
 }
 

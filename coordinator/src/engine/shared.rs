@@ -2,10 +2,10 @@
 
 use super::agents::{AgentState, Agents};
 use super::cluster::LoopEvent;
-use super::dead::Lives;
 use super::handle::unknown_cluster;
 use super::homes::{Directory, Homes};
 use super::records::{ClusterRecord, OperationRecord, OrderRecord, SlotRecord};
+use super::since::Since;
 use super::snapshots::Failures;
 use super::status::Lately;
 use super::storage::Sayings;
@@ -62,7 +62,7 @@ pub struct Shared {
     homes: Mutex<Directory>,
     wishes: Wishes,
     pub(super) statuses: Lately,
-    pub lives: Lives,
+    pub since: Since,
     pub storage: Sayings,
     pub snapshots: Failures,
 }
@@ -112,7 +112,7 @@ impl Shared {
             homes: Mutex::default(),
             wishes: Wishes::default(),
             statuses: Lately::default(),
-            lives: Lives::default(),
+            since: Since::default(),
             storage: Sayings::default(),
             snapshots: Failures::default(),
         }

@@ -14,8 +14,10 @@ use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod kubernetes;
 mod recalled;
 mod replaced;
+mod shown;
 mod shut_out;
 
 const WHO: &str = "admin/test";

@@ -177,6 +177,7 @@ impl ClusterLoop {
             self.tell_end(operation);
         }
         // Another one of this name may begin at any time.
+        self.shared.since.forget(&self.cluster);
         *self = ClusterLoop::new(&self.shared, &self.cluster, self.inbox.clone());
         Ok(true)
     }
