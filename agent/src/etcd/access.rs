@@ -100,7 +100,7 @@ impl EtcdAccess {
         self.from
     }
 
-    pub(super) fn tls(&self) -> Arc<ClientConfig> {
+    pub(crate) fn tls(&self) -> Arc<ClientConfig> {
         self.tls.clone()
     }
 

@@ -3,6 +3,7 @@
 use super::http::authority;
 use quorate_pki::{CertificateInfo, inspect_der, look_config};
 use quorate_proto::v1::{Problem, ServingCertificate};
+use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,11 +21,24 @@ pub struct Served {
 
 /// Whoever answers there and whatever it presents; a client certificate is not shown. `name` goes into the handshake only.
 pub async fn look(address: SocketAddr, name: &str, within: Duration) -> Result<Served, Problem> {
+    look_as(None, address, name, within).await
+}
+
+/// The same with this client's certificate.
+pub async fn look_as(
+    client: Option<&ClientConfig>,
+    address: SocketAddr,
+    name: &str,
+    within: Duration,
+) -> Result<Served, Problem> {
     let place = authority(&address.ip().to_string(), address.port());
     let fail = |cause: String| {
         Problem::new("no-handshake", format!("no TLS handshake: {cause}")).at(&place)
     };
-    let (config, presented) = look_config().map_err(|error| fail(error.to_string()))?;
+    let (mut config, presented) = look_config().map_err(|error| fail(error.to_string()))?;
+    if let Some(client) = client {
+        config.client_auth_cert_resolver = Arc::clone(&client.client_auth_cert_resolver);
+    }
     let server = ServerName::try_from(name.to_owned()).map_err(|error| fail(error.to_string()))?;
     let work = async {
         let tcp = TcpStream::connect(address).await?;

@@ -13,6 +13,7 @@ mod serving;
 pub(crate) mod sockets;
 
 use super::{Changed, etcd_address};
+use crate::etcd::EtcdAccess;
 use crate::kube::carrier::Place;
 use crate::kube::kubeconfig::split_url;
 use crate::kube::own;
@@ -55,7 +56,8 @@ pub async fn view(
     let (served, dials, objects, homes, resolved) = tokio::join!(
         async {
             answers.clone()?;
-            serving::view(member.as_ref()).await
+            let etcd = own.is_none().then(|| EtcdAccess::locate(paths).ok()?);
+            serving::view(member.as_ref(), etcd.flatten().as_ref()).await
         },
         memory.dials.count(paths, marks, pace, member.as_ref()),
         memory
