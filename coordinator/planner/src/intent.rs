@@ -45,7 +45,7 @@ pub struct Intent {
     pub distribution: Distribution,
     pub balancing: Balancing,
     pub nodes: Named<NodeIntent>,
-    /// Add-on manifests, if any.
+    /// Add-on manifests, if there are any that are not on record as applied.
     pub manifests: Option<Digest>,
     pub endpoint: EndpointIntent,
     /// The node that is to go, if one is.

@@ -412,7 +412,7 @@ fn reset(node: &NodeIntent, here: bool) -> Option<Due> {
     })
 }
 
-/// Also through every member that remembers having labelled it: a node of the same name is another one.
+/// Also through every member that serves and remembers having labelled it: a node of the same name is another one.
 fn delete(facts: &Facts, intent: &Intent, leaving: &Leaving, node: &NodeIntent) -> Option<Due> {
     if !is_kubernetes(intent, node) {
         return None;
@@ -420,7 +420,8 @@ fn delete(facts: &Facts, intent: &Intent, leaving: &Leaving, node: &NodeIntent) 
     let remembers = |member: &&NodeIntent| {
         let known = facts.node(&member.name);
         let marks = known.marks.known();
-        known.connected && marks.is_some_and(|it| it.configured.contains_key(&node.name))
+        let can = known.connected && side::serves(facts, intent, member) == Some(true);
+        can && marks.is_some_and(|it| it.configured.contains_key(&node.name))
     };
     let others = || intent.members().filter(|it| it.name != node.name);
     let step = |via: NodeName| SideStep::DeleteNode {

@@ -143,19 +143,25 @@ pub(super) fn cancelled(view: &View, who: &str) -> Problem {
         operation: None,
         ..given_up(view)
     };
-    let mut next = match refuse::under_way(&after) {
+    let next = match refuse::under_way(&after) {
         Some(problem) => problem.next,
         None => "finished steps stay, and are not repeated if it is asked for again\na node that is not to join after all: quorate node remove NAME"
             .to_owned(),
     };
-    let leaving = view.record.leaving.as_ref().filter(|it| it.drained);
-    if let Some(leaving) = leaving.filter(|_| after.leaving.is_none()) {
-        let node = &leaving.node;
-        next = format!("so that {node} takes pods again: kubectl uncordon {node}\n{next}");
-    }
     Problem::new("operation-cancelled", format!("cancelled by {who}"))
         .at(view.record.name.clone())
         .next(next)
+}
+
+/// A node that was drained and stays after all is still cordoned.
+pub(super) fn with_uncordon(view: &View, after: &ClusterRecord, problem: Problem) -> Problem {
+    let drained = view.record.leaving.as_ref().filter(|it| it.drained);
+    let Some(stays) = drained.filter(|_| after.leaving.is_none()) else {
+        return problem;
+    };
+    let (node, rest) = (&stays.node, &problem.next);
+    let next = format!("so that {node} takes pods again: kubectl uncordon {node}\n{rest}");
+    problem.next(next)
 }
 
 /// How the operator goes on after an operation that failed.

@@ -160,6 +160,8 @@ fn new_record(shared: &Shared, spec: Spec) -> ClusterRecord {
         out_of_service: BTreeMap::new(),
         isolation: IsolationRecord::default(),
         stray: None,
+        applied: None,
+        remembered: BTreeMap::new(),
     }
 }
 

@@ -80,6 +80,12 @@ pub struct ClusterRecord {
     /// A member of no node that is to go, on an operator's word.
     #[serde(default)]
     pub stray: Option<Stray>,
+    /// The digest of the add-ons that were applied last. The member that did it may leave, and they are their users' to change from then on.
+    #[serde(default)]
+    pub applied: Option<String>,
+    /// Nodes that left, at this revision, while a member could not be told: what that remembers of their labels is not of a successor.
+    #[serde(default)]
+    pub remembered: BTreeMap<String, u64>,
 }
 
 /// The terms on which nodes stop their own pods when nobody can see them.

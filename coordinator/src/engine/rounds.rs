@@ -129,6 +129,7 @@ impl ClusterLoop {
             }
         }
         let record = patience::given_up(view);
+        let problem = patience::with_uncordon(view, &record, problem);
         self.end_operation_with(view, record, state, Some(problem))
             .await
     }

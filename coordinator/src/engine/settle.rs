@@ -231,6 +231,14 @@ impl ClusterLoop {
                 changes = noted(view, pending, changes);
                 changes.measured.clone_from(&result.measured);
             }
+            StepKind::ApplyManifests => {
+                if let Some(Action::ApplyManifests(order)) = &pending.order.action {
+                    let record = changes
+                        .record
+                        .get_or_insert_with(|| ClusterRecord::clone(&view.record));
+                    record.applied = Some(order.digest.clone());
+                }
+            }
             StepKind::Probe => {
                 self.proven.insert(NodeName(pending.subject.clone()));
             }
@@ -246,7 +254,6 @@ impl ClusterLoop {
             | StepKind::Prepare
             | StepKind::Finish
             | StepKind::JoinWorker
-            | StepKind::ApplyManifests
             | StepKind::ConfigureNode
             | StepKind::Found
             | StepKind::AddMember

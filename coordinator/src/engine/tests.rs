@@ -78,6 +78,13 @@ pub(super) async fn apply(engine: &Engine, text: String) -> Result<(String, bool
         file: text,
         ..PlanRequest::default()
     };
+    apply_with_attachments(engine, plan).await
+}
+
+pub(super) async fn apply_with_attachments(
+    engine: &Engine,
+    plan: PlanRequest,
+) -> Result<(String, bool), Problem> {
     let shown = engine.plan("admin/test", plan.clone()).await?;
     let request = ApplyRequest {
         plan: Some(plan),

@@ -32,7 +32,9 @@ pub fn intent(record: &ClusterRecord) -> Intent {
             .iter()
             .map(|node| node_intent(record, node))
             .collect(),
-        manifests: (kubeadm && !spec.manifests.is_empty()).then(|| digest(&spec.manifests)),
+        manifests: (kubeadm && !spec.manifests.is_empty())
+            .then(|| digest(&spec.manifests))
+            .filter(|it| record.applied.as_ref() != Some(&it.0)),
         endpoint: EndpointIntent {
             address: address(spec.cluster.endpoint.as_ref()),
             extra_names: spec.cluster.extra_names.iter().cloned().collect(),
@@ -92,17 +94,21 @@ fn node_intent(record: &ClusterRecord, node: &SpecNode) -> NodeIntent {
                 &spec.containerd,
                 &spec.apt,
             )),
-            configure: configure_digest(spec, node),
+            configure: configure_digest(record, node),
         },
     }
 }
 
 /// Labels, taints and zone of a Kubernetes node; nothing to do where there are none.
-pub fn configure_digest(spec: &Spec, node: &SpecNode) -> Option<Digest> {
-    let config = &node.config;
+fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
+    let (spec, config) = (&record.spec, &node.config);
     let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
     let kubernetes = spec.is_kubeadm() && (config.member || config.worker);
-    (kubernetes && any).then(|| digest(&(&config.labels, &config.taints, &config.zone)))
+    let wanted = (&config.labels, &config.taints, &config.zone);
+    (kubernetes && any).then(|| match record.remembered.get(&config.name) {
+        None => digest(&wanted),
+        Some(left) => digest(&(wanted, left)),
+    })
 }
 
 /// Kubernetes' programs, as packages or by themselves.

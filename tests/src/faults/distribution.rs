@@ -86,13 +86,18 @@ impl Distribution {
         }
     }
 
-    /// Above etcd: Kubernetes has a Node for each of them and for nobody else, and all are Ready and take pods.
+    /// Above etcd: Kubernetes has a Node for each of them and for nobody else, and all are Ready, take pods and have their labels.
     pub(super) fn consists_of(self, fleet: &Fleet, members: &[&str]) -> Result<()> {
         if self == Distribution::Etcd {
             return Ok(());
         }
-        let listed =
-            kubernetes::kubectl(fleet.node(MEMBERS[0])?, &["get", "nodes", "--no-headers"])?;
+        let host = fleet.node(MEMBERS[0])?;
+        let bare = kubernetes::kubectl(
+            host,
+            &["get", "nodes", "-l", "!topology.kubernetes.io/zone"],
+        )?;
+        ensure!(bare.is_empty(), "without a zone: {bare}");
+        let listed = kubernetes::kubectl(host, &["get", "nodes", "--no-headers"])?;
         let nodes = listed
             .lines()
             .map(|it| it.split_whitespace().take(3).collect::<Vec<_>>());

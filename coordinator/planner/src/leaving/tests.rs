@@ -145,6 +145,9 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     }
     let step = next(&facts, &wish, NOW).steps;
     assert_eq!(step[0].nodes(), (&name("n2"), &name("n3")));
+    let mut booting = facts.clone();
+    at(&mut booting, "n2").api_ready = Observed::Known(false);
+    assert!(next(&booting, &wish, NOW).complete);
     if let Observed::Known(marks) = &mut at(&mut facts, "n2").marks {
         marks.configured.clear();
     }

@@ -59,7 +59,11 @@ impl ClusterLoop {
         self.commit(transaction).await?;
         self.troubles
             .retain(|trouble| trouble.subject != leaving.node);
-        let record = without(ClusterRecord::clone(&view.record), &leaving);
+        let mut record = without(ClusterRecord::clone(&view.record), &leaving);
+        match may_be_remembered(view, &leaving) {
+            true => record.remembered.insert(node.to_owned(), record.revision),
+            false => record.remembered.remove(node),
+        };
         self.say(view, node, "has left the cluster");
         if leaving.successor.is_some() {
             // Its place is to be taken; the operation goes on.
@@ -70,6 +74,16 @@ impl ClusterLoop {
         }
         Ok(true)
     }
+}
+
+/// As one that has got its labels.
+fn may_be_remembered(view: &View, leaving: &Leaving) -> bool {
+    let mut others = view.intent.members().filter(|it| it.name != leaving.node);
+    view.record.spec.is_kubeadm()
+        && others.any(|member| {
+            let marks = view.facts.node(&member.name).marks.known();
+            marks.is_none_or(|it| it.configured.contains_key(&leaving.node))
+        })
 }
 
 /// The wish without it. One that another machine of the same name takes over stays in it, as a node that has not joined.

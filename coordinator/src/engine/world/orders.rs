@@ -272,6 +272,15 @@ fn on_node(node: &mut Node, action: &Action, order: &Order) {
         Action::JoinWorker(a) => {
             (marks.cluster_id, marks.worker) = (cluster_id, a.digest.clone());
         }
+        Action::ApplyManifests(a) => marks.manifests.clone_from(&a.digest),
+        Action::ConfigureNode(a) => {
+            let named = a
+                .target
+                .iter()
+                .map(|it| (it.name.clone(), a.digest.clone()));
+            marks.configured_nodes.extend(named);
+        }
+        Action::DeleteNode(a) => drop(marks.configured_nodes.remove(&a.name)),
         Action::RecoverMember(_) => node.etcd_started = true,
         Action::Reset(a) => {
             if a.load_balancer {
@@ -294,9 +303,6 @@ fn on_node(node: &mut Node, action: &Action, order: &Order) {
         | Action::AddMember(_)
         | Action::PromoteMember(_)
         | Action::RemoveMember(_)
-        | Action::ApplyManifests(_)
-        | Action::ConfigureNode(_)
-        | Action::DeleteNode(_)
         | Action::SignClient(_)
         | Action::Check(_)
         | Action::SetServingNames(_)
