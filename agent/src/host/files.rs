@@ -121,7 +121,7 @@ pub fn remove_tree(path: &Path) -> Result<(), Problem> {
     #[cfg(test)]
     trial::removal(path)?;
     match fs::remove_dir_all(path) {
-        Ok(()) => Ok(()),
+        Ok(()) => sync_folder(path.parent().unwrap_or(Path::new("/"))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) if error.kind() == ErrorKind::ResourceBusy => Ok(()),
         Err(error) => Err(io("remove", path, &error)),

@@ -26,6 +26,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         false => further(context, &config).await?,
     }
     ready::kubelet(context).await?;
+    kubelet::flush(&Layout::of(&context.paths))?;
     marks::update(&context.paths, |marks| {
         marks.finished = action.digest.clone();
     })?;

@@ -148,9 +148,12 @@ fn remove_files(context: &Context, etcd_data: &[String]) -> Result<(), Problem> 
     let others = [KUBELET, ETCD_DATA].into_iter().chain(NETWORK_FOLDERS);
     for folder in folders.into_iter().chain(others.map(|it| paths.at(it))) {
         empty(&folder)?;
+        // It may be on another disk than the mark that says it is empty.
+        files::flush(&folder)?;
     }
     for data in etcd_data {
         files::remove_tree(&paths.at(data).join("member"))?;
+        files::flush(&paths.at(data))?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@
 use super::config::Config;
 use super::layout::Layout;
 use super::phase::phase;
-use super::{claim, etcd_data, member, ready};
+use super::{claim, etcd_data, kubelet, member, ready};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::gauges;
 use crate::host::files;
@@ -48,5 +48,7 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         },
     )
     .await;
+    // Its own key, which it has made by now: with an empty one it would not start, nor would this voter.
+    kubelet::flush(&Layout::of(&context.paths))?;
     Ok(Outcome::done())
 }
