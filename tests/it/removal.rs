@@ -172,16 +172,8 @@ fn the_first_one_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
     let load = Load::start(&fleet.lab, access, &[balancer(fleet, "lb1")?])?;
     load.answered(SOME, ANSWERED)?;
     let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
-    eventually(LEAVE, "n1 to leave", || {
-        held_voters(fleet.node("n2")?, &["n2", "n4"])?;
-        // Its certificate is taken back last: whoever is enrolled before would be the one that goes.
-        let nodes = fleet.json(&["nodes"])?;
-        let nodes = nodes["nodes"].as_array().context("no nodes")?;
-        let stays = nodes
-            .iter()
-            .any(|it| it["name"] == "n1" && it["revoked"] != true);
-        Ok((!stays).then_some(()))
-    })?;
+    has_left(fleet, "n1")?;
+    held_voters(fleet.node("n2")?, &["n2", "n4"])?;
     reinstalled(fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == before, "it has another address");
     let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], LEAVE)?;
@@ -190,4 +182,16 @@ fn the_first_one_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
     ensure!(etcd::get(fleet.node("n1")?, None, "kept")? == "yes");
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.finish()?).context("the first member was reinstalled")
+}
+
+/// Its certificate is taken back last: whoever is enrolled before would be the one that goes.
+pub fn has_left(fleet: &Fleet, name: &str) -> Result<()> {
+    eventually(LEAVE, &format!("{name} to leave"), || {
+        let nodes = fleet.json(&["nodes"])?;
+        let nodes = nodes["nodes"].as_array().context("no nodes")?;
+        let stays = nodes
+            .iter()
+            .any(|it| it["name"] == name && it["revoked"] != true);
+        Ok((!stays).then_some(()))
+    })
 }

@@ -3,14 +3,16 @@
 
 use crate::formation::held_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
-use crate::quorum_lost::NOTICED;
-use crate::removal::{done, handed_over, leader, none_failed};
+use crate::quorum_lost::{NOTICED, reinstalled};
+use crate::removal::{done, handed_over, has_left, leader, none_failed};
 use crate::rotation::{ANSWERED, SOME};
 use crate::rotation_faults::{kill, kill_agents};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::load::{Access, DENSE, Load, RATE, Target};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
+use serde_json::json;
+use std::path::Path;
 use std::time::Duration;
 
 const CLUSTER: &str = "prod";
@@ -74,6 +76,62 @@ fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
     none_failed(&load.finish()?).context("a dead control plane was replaced")?;
     held_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
     all_ready(&fleet, &["n1", "n2", "n4"])
+}
+
+#[test]
+fn living_control_planes_are_replaced_unnoticed() -> Result<()> {
+    let Some(folder) = kubernetes::given_or_skip("living_control_planes_are_replaced_unnoticed")?
+    else {
+        return Ok(());
+    };
+    let mut fleet = fleet(&folder, &["n1", "n2", "n3", "n4", "lb"])?;
+    fleet.apply(
+        &kubernetes::file(&fleet, CLUSTER, &MEMBERS, &[], Some("lb"))?,
+        FORM,
+    )?;
+    all_ready(&fleet, &MEMBERS)?;
+    let access = Access::kubernetes(fleet.node("n2")?)?.writing();
+    let load = Load::start(&fleet.lab, access, &[Target::ip(fleet.node("lb")?, 6443)])?;
+    load.handshake_every(10.try_into()?);
+    load.answered(SOME, ANSWERED)?;
+
+    // The founder, by a fresh machine of its own name and address.
+    let address = fleet.node("n1")?.ip();
+    let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
+    has_left(&fleet, "n1")?;
+    reinstalled(&mut fleet, &["n1"])?;
+    ensure!(fleet.node("n1")?.ip() == address, "it has another address");
+    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
+    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    held_voters(fleet.node("n2")?, &MEMBERS)?;
+    all_ready(&fleet, &MEMBERS)?;
+    none_failed(&load.counts()).context("the first control plane was reinstalled")?;
+
+    let address = fleet.node("n4")?.ip().to_string();
+    done(&fleet, &["replace", "n3", "n4", "--address", &address])?;
+    load.answered(SOME, ANSWERED)?;
+    none_failed(&load.finish()?).context("another machine took the place of one")?;
+    held_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
+    listed(&fleet, &["n1", "n2", "n4"])?;
+    leaves_without_its_kubelet(&fleet, &folder, "n4")?;
+    listed(&fleet, &["n1", "n2"])
+}
+
+/// Nobody tells that its pod has ended.
+fn leaves_without_its_kubelet(fleet: &Fleet, folder: &Path, name: &str) -> Result<()> {
+    let other = fleet.node("n2")?;
+    let image = kubernetes::sandbox_image(folder)?;
+    let there = json!({"spec": {"nodeName": name, "terminationGracePeriodSeconds": 1}}).to_string();
+    kubernetes::kubectl(
+        other,
+        &["run", "stays", "--image", &image, "--overrides", &there],
+    )?;
+    fleet.node(name)?.ok(["systemctl", "stop", "kubelet"])?;
+    eventually(FORM, &format!("{name} not to be Ready"), || {
+        let nodes = kubernetes::nodes(other)?;
+        Ok(nodes.iter().any(|it| it.0 == name && !it.1).then_some(()))
+    })?;
+    done(fleet, &["remove", name]).map(drop)
 }
 
 /// The coordinator and all agents, while the successor is a learner. Nobody lends a hand.

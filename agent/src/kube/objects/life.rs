@@ -74,7 +74,7 @@ fn status_us(node: &Value) -> Option<i64> {
     Some(time.parse::<Timestamp>().ok()?.as_microsecond())
 }
 
-fn is_ready(node: &Value) -> bool {
+pub fn is_ready(node: &Value) -> bool {
     ready(node).is_some_and(|it| it["status"] == "True")
 }
 

@@ -5,6 +5,7 @@ use super::{claim, ready};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::kubectl::kubectl;
+use crate::kube::objects::life;
 use quorate_proto::v1::{DrainNode, Problem};
 use std::time::Duration;
 
@@ -12,20 +13,23 @@ use std::time::Duration;
 const MARGIN: Duration = Duration::from_secs(15);
 /// One write to one object.
 const UNCORDON_WITHIN: Duration = Duration::from_secs(15);
+/// A kubelet that is not heard never says that a pod has ended: a second past its grace period it is left to the reset that follows.
+const WITHOUT_KUBELET: &str = "--skip-wait-for-delete-timeout=1";
 /// Lines that name the pods that would not go.
 const REASON_LINES: usize = 6;
 
 pub async fn run(context: &Context, order: &DrainNode) -> Done {
     claim::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    if api.get(&ready::node_path(&order.name)).await?.is_none() {
+    let Some(node) = api.get(&ready::node_path(&order.name)).await? else {
         context.say(format!("there is no node {}", order.name));
         return Ok(Outcome::done());
-    }
+    };
     let within = Duration::from_secs(order.within_seconds.into());
     let say = |line: &str| say_line(context, line);
     let drained = kubectl(&context.paths)?
         .args(arguments(order))
+        .args((!life::is_ready(&node)).then_some(WITHOUT_KUBELET))
         .timeout((within + MARGIN).min(context.time_left()))
         .on_line(&say)
         .run()

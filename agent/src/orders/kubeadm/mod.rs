@@ -11,6 +11,7 @@
 //! - [`bootstrap`]: the first objects of a new cluster; [`out_of_service`]: what is done about dead nodes;
 //! - [`member`]: whose data etcd's folder holds; [`etcd_data`]: no etcd without it;
 //! - [`recover`]: a cluster of one; [`etcd_pod`]: etcd's manifest for it (pure), [`etcd_tool`]: its tool out of its image;
+//! - [`containers`]: ends them where no kubelet does;
 //! - [`approve`]: what kubelets ask for; [`static_pod`]: starts a component anew, [`due`]: and which ones are to be.
 
 pub mod approve;
@@ -18,6 +19,7 @@ pub mod authority;
 mod bootstrap;
 pub mod claim;
 pub mod config;
+pub mod containers;
 pub mod documents;
 pub mod drain;
 pub mod due;

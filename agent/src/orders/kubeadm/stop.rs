@@ -3,8 +3,9 @@
 //! ends, etcd too, and stays down over a reboot.
 
 use super::config::Config;
+use super::containers::{self, Stage};
 use super::layout::Layout;
-use super::ready::until;
+use super::ready::{kubelet_health, until};
 use super::{claim, etcd_pod, member};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
@@ -55,6 +56,7 @@ pub async fn all(context: &Context, config: &Config) -> Result<(), Problem> {
     }
     ended(context).await?;
     set_aside(&context.paths, etcd_pod::MANIFEST)?;
+    without_kubelet(context, Stage::Etcd).await;
     member::stopped(context, config).await
 }
 
@@ -69,7 +71,18 @@ pub fn put_back(paths: &Paths) -> Result<(), Problem> {
     Ok(())
 }
 
+/// A broken kubelet is a common reason for a node to go, and then nobody else ends the pod whose manifest is gone.
+async fn without_kubelet(context: &Context, stage: Stage) {
+    if kubelet_health(ANSWER).await.is_err()
+        && let Err(problem) = containers::end(context, stage).await
+    {
+        // Perhaps nothing runs at all, which is looked at next.
+        context.say(format!("the kubelet does not answer, and {problem}"));
+    }
+}
+
 async fn ended(context: &Context) -> Result<(), Problem> {
+    without_kubelet(context, Stage::ApiServer).await;
     let target = api::target(&context.paths)?;
     let what = "this node's API server to end";
     until(

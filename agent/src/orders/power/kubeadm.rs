@@ -1,8 +1,8 @@
 //! A node of Kubernetes: first the kubelet, which would start anew what ends, then its containers.
 
-use super::containers::{self, Stage};
 use crate::context::Context;
 use crate::host::service;
+use crate::orders::kubeadm::containers::{self, Stage};
 use crate::orders::kubeadm::{claim, kubelet, ready};
 use quorate_proto::v1::Problem;
 

@@ -1,10 +1,9 @@
 //! Stops all that this node runs of its cluster, and starts it again. Unlike a reset, nothing is removed: what is stopped is only not
 //! started, neither by hand nor at boot.
 //!
-//! - [`etcd`], [`kubeadm`], [`balancer`]: what there is to stop; [`containers`]: those that a stopped kubelet leaves behind.
+//! - [`etcd`], [`kubeadm`], [`balancer`]: what there is to stop.
 
 pub mod balancer;
-pub mod containers;
 pub mod etcd;
 pub mod kubeadm;
 

@@ -222,7 +222,7 @@ impl Machine {
                 String::new()
             }
             // None of a control plane's are here.
-            ["containers", "ls", "--quiet", filter] if filter.contains("!=etcd") => {
+            ["containers", "ls", "--quiet", filter, _] if filter.contains("!=etcd") => {
                 lines(self.containers.iter())
             }
             ["containers", "ls", "--quiet", _] => String::new(),

@@ -24,6 +24,7 @@ const CONTROL_PLANE: [&str; 4] = [
 ];
 const CONTAINER: &str = "labels.\"io.cri-containerd.kind\"==container";
 const NAME: &str = "labels.\"io.kubernetes.container.name\"";
+const NAMESPACE: &str = "labels.\"io.kubernetes.pod.namespace\"";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
@@ -42,11 +43,14 @@ pub enum Stage {
 impl Stage {
     pub const ALL: [Stage; 3] = [Stage::Workloads, Stage::ApiServer, Stage::Etcd];
 
-    fn filter(self) -> String {
+    fn filters(self) -> Vec<String> {
         match self {
-            Stage::Workloads => format!("{CONTAINER},{NAME}!=kube-apiserver,{NAME}!=etcd"),
-            Stage::ApiServer => format!("{CONTAINER},{NAME}==kube-apiserver"),
-            Stage::Etcd => format!("{CONTAINER},{NAME}==etcd"),
+            Stage::Workloads => vec![
+                format!("{CONTAINER},{NAME}!=kube-apiserver,{NAME}!=etcd"),
+                format!("{CONTAINER},{NAMESPACE}!=kube-system"),
+            ],
+            Stage::ApiServer => vec![of_control_plane("kube-apiserver")],
+            Stage::Etcd => vec![of_control_plane("etcd")],
         }
     }
 
@@ -59,8 +63,13 @@ impl Stage {
     }
 }
 
+/// Users run an etcd or an API server of their own, too.
+fn of_control_plane(name: &str) -> String {
+    format!("{CONTAINER},{NAMESPACE}==kube-system,{NAME}=={name}")
+}
+
 pub async fn end(context: &Context, stage: Stage) -> Result<(), Problem> {
-    let begun = running(&[stage.filter()]).await?;
+    let begun = running(&stage.filters()).await?;
     if begun.is_empty() {
         return Ok(());
     }
@@ -97,9 +106,7 @@ pub async fn end(context: &Context, stage: Stage) -> Result<(), Problem> {
 pub async fn kill(context: &Context, whose: Whose) -> Result<(), Problem> {
     let filters: Vec<String> = match whose {
         Whose::All => vec![CONTAINER.to_owned()],
-        Whose::ControlPlane => CONTROL_PLANE
-            .map(|name| format!("{CONTAINER},{NAME}=={name}"))
-            .into(),
+        Whose::ControlPlane => CONTROL_PLANE.map(of_control_plane).into(),
     };
     let begun = running(&filters).await?;
     context.say(format!("killing {} containers", begun.len()));
@@ -111,7 +118,7 @@ pub async fn kill(context: &Context, whose: Whose) -> Result<(), Problem> {
 async fn wait(stage: Stage, within: Duration) -> Result<BTreeSet<String>, Problem> {
     let since = Instant::now();
     loop {
-        let left = running(&[stage.filter()]).await?;
+        let left = running(&stage.filters()).await?;
         if left.is_empty() || since.elapsed() >= within {
             return Ok(left);
         }
@@ -179,20 +186,22 @@ mod tests {
 
     #[test]
     fn every_container_is_of_one_stage() {
-        let of = |name: &str| {
-            let holds = |part: &str| match part.split_once("!=") {
-                Some((_, other)) => other != name,
-                None => part
-                    .split_once("==")
-                    .is_some_and(|(_, it)| it == name || it == "container"),
-            };
-            let takes = |stage: &&Stage| stage.filter().split(',').all(holds);
-            let all: Vec<Stage> = Stage::ALL.iter().filter(takes).copied().collect();
-            all
-        };
-        assert_eq!(of("etcd"), [Stage::Etcd]);
-        assert_eq!(of("kube-apiserver"), [Stage::ApiServer]);
-        assert_eq!(of("kube-scheduler"), [Stage::Workloads]);
-        assert_eq!(of("web"), [Stage::Workloads]);
+        for (namespace, name, stage) in [
+            ("kube-system", "etcd", Stage::Etcd),
+            ("kube-system", "kube-apiserver", Stage::ApiServer),
+            ("kube-system", "kube-scheduler", Stage::Workloads),
+            ("shop", "etcd", Stage::Workloads),
+            ("shop", "web", Stage::Workloads),
+        ] {
+            let is = [
+                CONTAINER.to_owned(),
+                format!("{NAMESPACE}=={namespace}"),
+                format!("{NAME}=={name}"),
+            ];
+            let holds = |part: &str| is.contains(&part.replace("!=", "==")) != part.contains("!=");
+            let takes = |it: &Stage| it.filters().iter().any(|it| it.split(',').all(holds));
+            let all: Vec<Stage> = Stage::ALL.into_iter().filter(takes).collect();
+            assert_eq!(all, [stage], "{namespace}/{name}");
+        }
     }
 }
