@@ -169,7 +169,7 @@ impl Keeper {
     /// Returns when to look again.
     async fn once(&mut self) -> Result<Duration, Problem> {
         let terms = terms::load(self.paths())?;
-        let member = own::api_server(self.paths()).is_some();
+        let member = own::is_control_plane(self.paths());
         if let Some(terms) = terms.as_ref().filter(|it| !it.armed) {
             return self.arm(terms, member).map(|()| TICK);
         }
@@ -348,6 +348,23 @@ mod tests {
         isolation.take(&told(0));
         keeper.once().await.unwrap();
         assert_eq!((view(&isolation.paths), gate(&isolation)), (None, false));
+    }
+
+    /// A worker's kubelet waits for the API, which this one's has to bring back.
+    #[tokio::test]
+    async fn a_control_plane_that_is_being_recovered_is_no_worker() {
+        let (_root, isolation) = worker();
+        let paths = &isolation.paths;
+        let aside = crate::orders::kubeadm::stop::waiting(paths, "kube-apiserver.yaml");
+        files::make_folder(aside.parent().unwrap(), 0o700).unwrap();
+        files::write_atomic(&aside, b"kind: Pod", 0o600).unwrap();
+        isolation.take(&told(12_000));
+        isolation.proven(boot_clock::now_ms());
+        Keeper::new(isolation.clone(), "n1".into())
+            .once()
+            .await
+            .unwrap();
+        assert_eq!((view(paths), gate(&isolation)), (Some(told(12_000)), false));
     }
 
     /// What runs goes on running while the agent is replaced, and for no longer than it would have.

@@ -1,14 +1,17 @@
 //! The same below real control planes: a survivor carries on, and the cluster goes back to a snapshot.
 
+use crate::dead_kubernetes::with_policy;
 use crate::formation::held_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
-use crate::quorum_lost::{ready, recovered};
+use crate::quorum_lost::{ready, recovered, reinstalled};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
 use quorate_tests::product::kubernetes;
 use std::time::Duration;
 
 const CLUSTER: &str = "prod";
+/// Nodes that stop their own pods are not to get in the way.
+const FENCE: &str = "{policy: fence}";
 const SOON: Duration = Duration::from_secs(60);
 
 fn kubectl(host: &Host, words: &[&str]) -> Result<Output> {
@@ -38,7 +41,7 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     };
     let mut fleet = fleet(&folder, &["n1", "n2", "n3"])?;
     let text = kubernetes::file(&fleet, CLUSTER, &["n1", "n2", "n3"], &[], None)?;
-    fleet.apply(&text, FORM)?;
+    fleet.apply(&with_policy(&text, FENCE), FORM)?;
     done(fleet.node("n1")?, &["create", "configmap", "kept"])?;
     for name in ["n2", "n3"] {
         fleet.node(name)?.power_cut()?;
@@ -53,12 +56,24 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     ensure!(said.contains(command), "{said}");
     done(n1, &["delete", "node", "n2", "n3", "--ignore-not-found"])?;
 
-    fleet.add(&["n4"])?;
-    let text = kubernetes::file(&fleet, CLUSTER, &["n1", "n4"], &[], None)?;
-    fleet.apply(&text, FORM)?;
+    reinstalled(&mut fleet, &["n2"])?;
+    let text = kubernetes::file(&fleet, CLUSTER, &["n1", "n2"], &[], None)?;
+    fleet.apply(&with_policy(&text, FENCE), FORM)?;
     let n1 = fleet.node("n1")?;
-    held_voters(n1, &["n1", "n4"])?;
-    all_ready(&fleet, &["n1", "n4"])?;
+    held_voters(n1, &["n1", "n2"])?;
+    all_ready(&fleet, &["n1", "n2"])?;
+    let labelled = done(
+        n1,
+        &[
+            "get",
+            "nodes",
+            "-l",
+            "topology.kubernetes.io/zone",
+            "-o",
+            "name",
+        ],
+    )?;
+    ensure!(labelled.contains("node/n2"), "with a zone: {labelled}");
 
     fleet.quorate(&["snapshot", "create", "--cluster", CLUSTER])?;
     let id = eventually(SOON, "the snapshot on n1", || {
@@ -72,9 +87,11 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     let words = format!("--snapshot {id} --from-member n1");
     let plan = ready(&fleet, &["--snapshot", &id, "--from-member", "n1"])?;
     ensure!(plan.contains("has its quorum"), "{plan}");
+    // Its etcd has to end all the same.
+    fleet.node("n2")?.ok(["systemctl", "stop", "kubelet"])?;
     recovered(&fleet, &words)?;
-    held_voters(n1, &["n1", "n4"])?;
+    held_voters(n1, &["n1", "n2"])?;
     ensure!(holds(n1, "kept")?, "the snapshot holds it");
     ensure!(!holds(n1, "late")?, "it was written after the snapshot");
-    all_ready(&fleet, &["n1", "n4"])
+    all_ready(&fleet, &["n1", "n2"])
 }

@@ -4,6 +4,7 @@
 use super::terms;
 use crate::host::service;
 use crate::host::tool::{Output, Tool};
+use crate::marks;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
@@ -29,10 +30,18 @@ pub async fn stop(paths: &Paths, node: &str) -> Result<(), Problem> {
 pub async fn start(paths: &Paths) -> Result<(), Problem> {
     terms::allow(paths)?;
     // A node that has left its cluster has nothing to run.
-    match paths.kubernetes().join("kubelet.conf").exists() {
+    match paths.kubernetes().join("kubelet.conf").exists() && !is_kept_down(paths).await {
         true => service::start(KUBELET).await,
         false => Ok(()),
     }
+}
+
+/// By `quorate cluster stop`. A start enables the unit first, and takes the mark back only when the kubelet runs.
+async fn is_kept_down(paths: &Paths) -> bool {
+    marks::load(paths).is_ok_and(|it| !it.stopped.is_empty())
+        && service::property(KUBELET, "UnitFileState")
+            .await
+            .is_ok_and(|it| it == "disabled")
 }
 
 pub async fn remains(paths: &Paths, node: &str) -> bool {
@@ -130,6 +139,41 @@ fn static_pods(paths: &Paths) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::{files, trial};
+
+    #[tokio::test]
+    async fn the_kubelet_of_a_stopped_cluster_stays_down() {
+        for (stopped, unit, starts) in [
+            ("c", "disabled", false),
+            ("c", "enabled", true),
+            ("", "disabled", true),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let paths = Paths::under(root.path());
+            for folder in [paths.runtime(), paths.kubernetes()] {
+                files::make_folder(&folder, 0o700).unwrap();
+            }
+            files::write_atomic(&paths.kubernetes().join("kubelet.conf"), b"", 0o600).unwrap();
+            marks::update(&paths, |marks| marks.stopped = stopped.into()).unwrap();
+            let said = Output {
+                code: 0,
+                stdout: unit.into(),
+                stderr: String::new(),
+            };
+            let programs = trial::Programs {
+                only_reads: |words| !words.contains(&"start"),
+                play: Box::new(move |_, _| Some(said.clone())),
+            };
+            trial::begin(programs, None);
+            start(&paths).await.unwrap();
+            let effects = trial::end().effects;
+            assert_eq!(
+                effects.iter().any(|it| it.contains(KUBELET)),
+                starts,
+                "{stopped:?} {unit}"
+            );
+        }
+    }
 
     #[test]
     fn what_runs_by_ctrs_table() {

@@ -5,12 +5,20 @@ use super::kubeconfig::split_authority;
 use crate::paths::Paths;
 
 const MANIFEST: &str = "manifests/kube-apiserver.yaml";
+const ASIDE: &str = "tmp/kube-apiserver.yaml";
 const ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint:";
 
 /// `None` on a node without an API server. Not from the machine's addresses: a virtual one among them is the endpoint, not the node.
 pub fn api_server(paths: &Paths) -> Option<(String, u16)> {
     let manifest = std::fs::read_to_string(paths.kubernetes().join(MANIFEST)).ok()?;
     advertised(&manifest).or_else(|| local_endpoint(paths).ok())
+}
+
+/// Also while a recovery has set its API server aside.
+pub fn is_control_plane(paths: &Paths) -> bool {
+    [MANIFEST, ASIDE]
+        .iter()
+        .any(|it| paths.kubernetes().join(it).exists())
 }
 
 fn advertised(manifest: &str) -> Option<(String, u16)> {
