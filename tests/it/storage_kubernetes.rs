@@ -53,6 +53,8 @@ echo "$*" >>/usr/local/bin/asked
 case "$(cat /usr/local/bin/mode) $*" in
 "silent "*) echo "no monitor answers" >&2; exit 1 ;;
 *" status --format json") echo '{"health": {"status": "HEALTH_OK", "checks": {}}}' ;;
+*" node ls mon --format json") echo '{"w1":["a"],"w2":["b"]}' ;;
+*" mon ok-to-stop b") ;;
 *" osd ls-tree w2 --format json") echo '[0,3]' ;;
 "unsafe osd ok-to-stop 0 3") echo "unsafe to stop osd(s) at this time" >&2; exit 16 ;;
 "well osd ok-to-stop 0 3") ;;

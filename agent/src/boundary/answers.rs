@@ -77,11 +77,13 @@ proptest! {
     fn fuzz_answers_of_ceph(
         status in fuzz::damaged_text(&[STATUS]),
         tree in fuzz::damaged_text(&["[0, 3, 18446744073709551615]"]),
+        hosts in fuzz::damaged_text(&[r#"{"n1":["a"]}"#]),
         node in prop::sample::select(vec!["", "n1.example"]),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let toolbox = async |words: &[&str]| Ok(match words {
             ["ceph", "status", ..] => output(&status),
+            ["ceph", "node", ..] => output(&hosts),
             ["ceph", "osd", "ls-tree", ..] => output(&tree),
             _ => output(""),
         });

@@ -1,4 +1,4 @@
-//! Ceph, as its own tools answer in Rook's toolbox: whether it is well, and whether a host's OSDs may stop.
+//! Ceph, as its own tools answer in Rook's toolbox: whether it is well, and whether a host's monitors and OSDs may stop.
 
 use super::{no, said};
 use crate::host::tool::Output;
@@ -19,18 +19,28 @@ pub async fn ask(
     if node.is_empty() {
         return Ok(());
     }
+    let hosts = answer(toolbox(&["ceph", "node", "ls", "mon", "--format", "json"]).await?)?;
+    may_stop(node, "mon", &monitors(&hosts, node), &toolbox).await?;
     // As Rook names hosts.
     let host = node.replace('.', "-");
     let tree = toolbox(&["ceph", "osd", "ls-tree", &host, "--format", "json"]).await?;
     if tree.code == NO_SUCH {
         return Ok(());
     }
-    let osds = osds(&answer(tree)?);
-    if osds.is_empty() {
+    may_stop(node, "osd", &osds(&answer(tree)?), &toolbox).await
+}
+
+async fn may_stop(
+    node: &str,
+    kind: &str,
+    daemons: &[String],
+    toolbox: &impl AsyncFn(&[&str]) -> Result<Output, Problem>,
+) -> Result<(), Problem> {
+    if daemons.is_empty() {
         return Ok(());
     }
-    let mut words = vec!["ceph", "osd", "ok-to-stop"];
-    words.extend(osds.iter().map(String::as_str));
+    let mut words = vec!["ceph", kind, "ok-to-stop"];
+    words.extend(daemons.iter().map(String::as_str));
     let verdict = toolbox(&words).await?;
     match verdict.success() {
         true => Ok(()),
@@ -65,7 +75,7 @@ fn against(status: &Value, all: bool) -> Option<String> {
     let words = format!("Ceph says {health}: {}", names.join(", "));
     match health {
         "HEALTH_OK" => None,
-        // What it warns of may be old clients. What counts is said of each OSD, or of where the data is.
+        // What it warns of may be old clients. What counts is said of each daemon, or of where the data is.
         "HEALTH_WARN" if !all || is_whole(status) => None,
         _ => Some(words),
     }
@@ -87,6 +97,15 @@ fn is_whole(status: &Value) -> bool {
     let mut states = states.into_iter().flatten();
     let clean = states.try_fold(0_u64, |sum, state| sum.checked_add(of(state)));
     clean.is_some() && map["num_pgs"].as_u64() == clean
+}
+
+/// A monitor tells its node's name under Rook, and its host's short name elsewhere.
+fn monitors(hosts: &Value, node: &str) -> Vec<String> {
+    let there = hosts
+        .get(node)
+        .or_else(|| hosts.get(node.split_once('.')?.0));
+    let names = there.and_then(Value::as_array).into_iter().flatten();
+    names.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 fn osds(tree: &Value) -> Vec<String> {
@@ -129,13 +148,39 @@ mod tests {
         assert!(!is_whole(&Value::Null));
     }
 
-    #[tokio::test]
-    async fn a_hosts_osds_are_asked_for() {
-        let output = |code: i32, stdout: &str| Output {
+    fn output(code: i32, stdout: &str) -> Output {
+        Output {
             code,
             stdout: stdout.to_owned(),
             stderr: String::new(),
+        }
+    }
+
+    /// Monitor c is down, of which Ceph only warns.
+    #[tokio::test]
+    async fn the_monitors_keep_their_quorum() {
+        let toolbox = async |words: &[&str]| {
+            Ok(match words {
+                ["ceph", "status", ..] => output(0, &status("HEALTH_WARN", 33).to_string()),
+                ["ceph", "node", ..] => output(0, r#"{"n1":["a"],"n2.example":["b"],"n3":["c"]}"#),
+                ["ceph", "mon", "ok-to-stop", "c"] => output(0, ""),
+                ["ceph", "mon", ..] => output(16, "not enough monitors would be available"),
+                _ => output(NO_SUCH, ""),
+            })
         };
+        for (node, may) in [
+            ("n1", false),
+            ("n1.example", false),
+            ("n2.example", false),
+            ("n3", true),
+            ("n4", true),
+        ] {
+            assert_eq!(ask(node, toolbox).await.is_ok(), may, "{node}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_hosts_osds_are_asked_for() {
         let well = status("HEALTH_OK", 33).to_string();
         for (tree, stop, expected) in [
             (output(0, "[0,3]"), output(0, ""), Ok(())),
@@ -153,6 +198,7 @@ mod tests {
                 calls.borrow_mut().push(words.join(" "));
                 Ok(match words {
                     ["ceph", "status", ..] => output(0, &well),
+                    ["ceph", "node", ..] => output(0, r#"{"n1":["a"]}"#),
                     ["ceph", "osd", "ls-tree", ..] => tree.clone(),
                     _ => stop.clone(),
                 })
@@ -160,9 +206,9 @@ mod tests {
             let answer = ask("n3.example", toolbox).await.map_err(|it| it.code);
             assert_eq!(answer, expected.map_err(str::to_owned), "{tree:?}");
             let calls = calls.into_inner();
-            assert_eq!(calls[1], "ceph osd ls-tree n3-example --format json");
+            assert_eq!(calls[2], "ceph osd ls-tree n3-example --format json");
             if tree.stdout == "[0,3]" {
-                assert_eq!(calls[2], "ceph osd ok-to-stop 0 3");
+                assert_eq!(calls[3], "ceph osd ok-to-stop 0 3");
             }
         }
     }

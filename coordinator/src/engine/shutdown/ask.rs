@@ -198,6 +198,7 @@ fn warnings(shared: &Shared, considered: &Considered, request: &PowerRequest) ->
     }
     if record.spec.storage.is_some() && record.shutdown.is_none() {
         warnings.push("storage is asked first, and may refuse".to_owned());
+        warnings.push("storage that runs in pods ends together with those that use it: scale these down first".to_owned());
     }
     if record.spec.is_kubeadm() {
         warnings.push(
