@@ -6,6 +6,7 @@ mod beginning_anew;
 mod certificates;
 mod dead_control_plane;
 mod dead_kubernetes;
+mod dead_volume;
 mod drill;
 mod external;
 mod external_kubernetes;

@@ -135,6 +135,11 @@ fn set() -> Value {
     json!({"kind": "StatefulSet", "name": "web", "uid": "s", "controller": true})
 }
 
+fn list(api: &FakeApi, pods: &[Value]) {
+    api.put(PODS, json!({"items": pods}));
+    api.put(&format!("{PODS}/web-0"), pods[0].clone());
+}
+
 async fn replaced(api: &FakeApi, change: ReplacePod) -> Result<Option<Measured>, Problem> {
     let order = ReplacePod {
         namespace: "shop".into(),
@@ -150,10 +155,6 @@ async fn replaced(api: &FakeApi, change: ReplacePod) -> Result<Option<Measured>,
 async fn a_pod_is_evicted_only_where_others_serve() {
     let api = FakeApi::start().await;
     marks::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
-    let list = |pods: &[Value]| {
-        api.put(PODS, json!({"items": pods}));
-        api.put(&format!("{PODS}/web-0"), pods[0].clone());
-    };
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
     let look = ReplacePod {
         only_look: true,
@@ -176,16 +177,31 @@ async fn a_pod_is_evicted_only_where_others_serve() {
             "refused-alone",
         ),
     ] {
-        list(&pods);
+        list(&api, &pods);
         let refusal = replaced(&api, order.clone()).await.err();
         let found = refusal.map(|it| it.code).unwrap_or_default();
         assert_eq!(found, code, "{pods:?}");
         let eviction = api.get(&format!("{PODS}/web-0/eviction"));
         assert!(eviction.is_null(), "it only looks");
     }
+}
 
-    // Its successor comes up with the same name and the same volume.
-    list(&[own, other.clone()]);
+#[tokio::test]
+async fn a_successor_on_another_volume_has_lost_its_data() {
+    for (volume, lost) in [("pv-1", 0), ("pv-2", 1)] {
+        let measured = replaced_on(volume).await;
+        assert!(measured.away_ms >= 500, "{measured:?}");
+        assert_eq!((measured.longest_gap_ms, measured.lost), (0, lost));
+        assert_eq!((measured.volumes, measured.detail.as_str()), (1, "web-0"));
+    }
+}
+
+/// Its successor comes up with the same name, and this volume for pv-1.
+async fn replaced_on(volume: &str) -> Measured {
+    let api = FakeApi::start().await;
+    marks::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
+    let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
+    list(&api, &[own, other.clone()]);
     let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data";
     api.put(claim, json!({"spec": {"volumeName": "pv-1"}}));
     let replacement = async {
@@ -194,13 +210,11 @@ async fn a_pod_is_evicted_only_where_others_serve() {
         }
         api.put(PODS, json!({"items": [other]}));
         tokio::time::sleep(Duration::from_secs(1)).await;
+        api.put(claim, json!({"spec": {"volumeName": volume}}));
         let mut new = pod("web-0", "True", set());
         new["metadata"]["uid"] = json!("new");
-        list(&[new, other.clone()]);
+        list(&api, &[new, other.clone()]);
     };
     let (measured, ()) = tokio::join!(replaced(&api, ReplacePod::default()), replacement);
-    let measured = measured.expect("replaced").expect("numbers");
-    assert!(measured.away_ms >= 500, "{measured:?}");
-    assert_eq!((measured.longest_gap_ms, measured.lost), (0, 0));
-    assert_eq!((measured.volumes, measured.detail.as_str()), (1, "web-0"));
+    measured.expect("replaced").expect("numbers")
 }

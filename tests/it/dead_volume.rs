@@ -1,0 +1,95 @@
+//! A CSI volume of a node that dies: by itself Kubernetes keeps it there for six minutes. Controllers and kubelets are real; the test
+//! answers in the place of the driver's attacher, and nothing is mounted.
+
+use crate::dead_kubernetes::{BACK, ELSEWHERE, armed, with_policy};
+use crate::kubernetes::{FORM, all_ready, fleet};
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, eventually};
+use quorate_tests::product::kubernetes::{self, kubectl};
+use std::time::Instant;
+
+const ALL: [&str; 3] = ["n1", "w1", "w2"];
+const WORKLOAD: &str = r"apiVersion: v1
+kind: PersistentVolume
+metadata: {name: disk}
+spec:
+  capacity: {storage: 1Mi}
+  accessModes: [ReadWriteOnce]
+  storageClassName: lab
+  csi: {driver: disks.lab.example, volumeHandle: disk}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  serviceName: db
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      containers: [{name: c, image: never-started, volumeMounts: [{name: data, mountPath: /data}]}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], storageClassName: lab, resources: {requests: {storage: 1Mi}}}
+";
+
+#[test]
+fn the_volume_of_a_dead_worker_is_attached_elsewhere() -> Result<()> {
+    let Some(folder) =
+        kubernetes::given_or_skip("the_volume_of_a_dead_worker_is_attached_elsewhere")?
+    else {
+        return Ok(());
+    };
+    let fleet = fleet(&folder, &ALL)?;
+    let text = kubernetes::file(&fleet, "prod", &ALL[..1], &ALL[1..], None)?;
+    fleet.apply(&with_policy(&text, "{policy: fence}"), FORM)?;
+    all_ready(&fleet, &ALL)?;
+    armed(&fleet)?;
+    let n1 = fleet.node("n1")?;
+    n1.write("/root/workload.yaml", WORKLOAD, 0o644)?;
+    kubectl(n1, &["apply", "-f", "/root/workload.yaml"])?;
+    let dies = eventually(BACK, "the volume to be in use", || attach(n1))?;
+
+    fleet.node(&dies)?.power_cut()?;
+    let died = Instant::now();
+    eventually(BACK, "the volume to be wanted elsewhere", || {
+        let nodes = attachments(n1, "{.items[*].spec.nodeName}")?;
+        Ok((!nodes.is_empty() && !nodes.contains(&dies)).then_some(()))
+    })?;
+    let took = died.elapsed();
+    println!("the volume left {dies} after {:.1} s", took.as_secs_f64());
+    ensure!(took <= ELSEWHERE, "later than promised");
+    Ok(())
+}
+
+fn attachments(n1: &Host, path: &str) -> Result<String> {
+    kubectl(
+        n1,
+        &[
+            "get",
+            "volumeattachments",
+            "-o",
+            &format!("jsonpath={path}"),
+        ],
+    )
+}
+
+/// Returns the node, once its kubelet has said that it uses the volume: that is what holds it there.
+fn attach(n1: &Host) -> Result<Option<String>> {
+    let name = attachments(n1, "{.items[0].metadata.name}")?;
+    let attached = r#"--patch={"status": {"attached": true}}"#;
+    kubectl(
+        n1,
+        &[
+            "patch",
+            "volumeattachment",
+            &name,
+            "--subresource=status",
+            attached,
+        ],
+    )?;
+    let node = attachments(n1, "{.items[0].spec.nodeName}")?;
+    let path = "jsonpath={.status.volumesInUse}{.status.volumesAttached}";
+    let said = kubectl(n1, &["get", "node", &node, "-o", path])?;
+    Ok((said.matches("disks.lab.example").count() == 2).then_some(node))
+}
