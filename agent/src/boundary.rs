@@ -2,6 +2,7 @@
 //! or refused, never a panic, and nothing of it comes out as more than it was.
 
 mod answers;
+mod objects;
 
 use crate::fuzz;
 use crate::inbox::{Decision, Fence, decide};

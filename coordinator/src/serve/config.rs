@@ -136,6 +136,17 @@ mod tests {
         assert_eq!(enrolment(&config), "join.example:443");
     }
 
+    proptest::proptest! {
+        #![proptest_config(crate::fuzz::config())]
+
+        #[test]
+        fn fuzz_the_configuration(text in crate::fuzz::damaged_text(&[FULL])) {
+            if let Ok(config) = Config::parse(&text) {
+                proptest::prop_assert!(config.hosts().is_ok() && config.enroll_listen().is_ok());
+            }
+        }
+    }
+
     #[test]
     fn several_addresses() {
         let text = format!("{FULL}advertise_also: ['q.example:443', '10.0.0.5:7443']\n");

@@ -63,7 +63,9 @@ fn after(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRecord {
         .retain(|it| !gone(it) && *it != recovery.node.0);
     // Their Nodes are deleted by hand, or may be younger than the data.
     let anew = recovery.gone.iter().map(|it| &it.0).chain(&others);
-    record.remembered.extend(anew.map(|it| (it.clone(), record.revision)));
+    record
+        .remembered
+        .extend(anew.map(|it| (it.clone(), record.revision)));
     record.dirty.extend(others);
     record
 }
