@@ -352,6 +352,27 @@ pub fn own_member(worker: &Worker) -> Option<u64> {
         .map(|(_, sight)| sight.member)
 }
 
+/// A member that is part of a quorum counts the others ahead of its stop.
+pub fn require_quorum_of_others(worker: &Worker) -> Result<(), Problem> {
+    worker.world.refresh();
+    let now = worker.world.now_ms();
+    let state = worker.world.lock();
+    let Some((_, sight)) = state.sight(&worker.name, now) else {
+        return Ok(());
+    };
+    let voters = state.voters(now);
+    let answers = |id| id != sight.member && sight.connected.iter().any(|it| it.0 == id);
+    let others = voters.iter().filter(|it| answers(it.member)).count();
+    let is_quorum = |healthy| remove::keeps_quorum(voters.len(), healthy);
+    match is_quorum(others + 1) && !is_quorum(others) {
+        true => Err(Problem::new(
+            "quorum-would-be-lost",
+            "the others are too few",
+        )),
+        false => Ok(()),
+    }
+}
+
 /// A member hands leadership on ahead of its stop. One that does not run leads nobody.
 pub fn give_up_leadership(worker: &Worker) -> Result<(), Problem> {
     worker.world.refresh();

@@ -232,6 +232,7 @@ async fn act(worker: &Worker, order: &Order, material: Option<JoinMaterial>) -> 
         }
         Action::StopServing(_) => {
             ok!(require(worker, &cluster)?);
+            ok!(calls::require_quorum_of_others(worker));
             ok!(calls::give_up_leadership(worker));
             worker.take(1, 50).await?;
             stop(worker)?;

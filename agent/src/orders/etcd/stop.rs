@@ -4,7 +4,7 @@
 use super::{claim, unit};
 use crate::context::{Context, Done, Outcome};
 use crate::host::service;
-use crate::orders::membership::{Via, remove};
+use crate::orders::membership::{Via, stop};
 use quorate_proto::v1::StopServing;
 
 pub async fn run(context: &Context, order: &StopServing) -> Done {
@@ -12,7 +12,9 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
     context.say(format!("ending this node's etcd: {}", order.reason));
     // One that does not run, or does not come up, leads nobody.
     if !order.for_good && service::active_state(unit::NAME).await? == "active" {
-        remove::give_up_leadership(&Via::local(context)?).await?;
+        let via = Via::local(context)?;
+        stop::require_quorum_of_others(&via).await?;
+        stop::give_up_leadership(&via).await?;
     }
     service::stop(unit::NAME).await?;
     if order.for_good {

@@ -7,6 +7,7 @@ pub mod add;
 pub mod hand_over;
 pub mod promote;
 pub mod remove;
+pub(crate) mod stop;
 #[cfg(test)]
 mod tests;
 

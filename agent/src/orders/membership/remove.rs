@@ -2,7 +2,7 @@
 
 use super::{Ending, Tries, Via, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
-use crate::etcd::{EtcdClient, EtcdFailure, EtcdRefusal};
+use crate::etcd::{EtcdClient, EtcdRefusal};
 use quorate_proto::etcd::{Member, StatusResponse};
 use quorate_proto::v1::{OrderResult, Problem, RemoveMember};
 use std::time::{Duration, Instant};
@@ -155,30 +155,8 @@ async fn make_expendable(
     Ok(())
 }
 
-/// Hands the local member's leadership to the one of the others that is furthest, if it leads.
-pub(crate) async fn give_up_leadership(via: &Via) -> Result<(), Problem> {
-    let told = |failure: EtcdFailure| failure.problem();
-    let status = via.client.status().await.map_err(told)?;
-    let header = status.header.unwrap_or_default();
-    if status.leader != header.member_id {
-        return Ok(());
-    }
-    let members = via.members().await.map_err(told)?;
-    let others: Vec<Member> = members
-        .into_iter()
-        .filter(|member| !member.is_learner && member.id != header.member_id)
-        .collect();
-    let healthy = healthy_of(via, &others, header.cluster_id).await;
-    match healthy.iter().max_by_key(|(_, applied)| *applied) {
-        Some((heir, _)) => via.client.move_leader(*heir).await.map_err(told),
-        None => Err(Problem::new("no-heir", "no other member could lead")
-            .because("none of them answers from here")
-            .next("quorate check")),
-    }
-}
-
 /// Those that answer now, each with the index that it has applied.
-async fn healthy_of(via: &Via, rest: &[Member], cluster: u64) -> Vec<(u64, u64)> {
+pub(super) async fn healthy_of(via: &Via, rest: &[Member], cluster: u64) -> Vec<(u64, u64)> {
     let mut probes = tokio::task::JoinSet::new();
     for member in rest {
         for url in &member.client_ur_ls {

@@ -185,7 +185,7 @@ async fn leadership_is_handed_on_before_a_member_ends() {
         let before = leader().await;
         // A member that does not lead has nothing to hand on: only one of the two moves it.
         let leads = usize::from(first != before);
-        remove::give_up_leadership(&both[leads]).await.unwrap();
+        stop::give_up_leadership(&both[leads]).await.unwrap();
         let since = Instant::now();
         while leader().await == before || leader().await == 0 {
             assert!(since.elapsed() < AMPLE, "it still leads");
@@ -194,7 +194,7 @@ async fn leadership_is_handed_on_before_a_member_ends() {
     }
     let now = leader().await;
     let follows = usize::from(first == now);
-    remove::give_up_leadership(&both[follows]).await.unwrap();
+    stop::give_up_leadership(&both[follows]).await.unwrap();
     assert_eq!(leader().await, now, "a follower moved it");
 }
 
@@ -311,4 +311,30 @@ async fn quorum_is_kept() {
         stuck.result
     );
     assert_ne!(second.member_id, third.member_id);
+}
+
+#[tokio::test]
+async fn a_member_does_not_stop_beside_one_that_has_just_died() {
+    let mut cluster = TestCluster::start().await;
+    join(&mut cluster, 2).await;
+    join(&mut cluster, 3).await;
+    let third = via(&cluster, 3, AMPLE);
+    let knows_that_it_votes = async {
+        while !third.client.status().await.is_ok_and(|it| !it.is_learner) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(AMPLE, knows_that_it_votes)
+        .await
+        .unwrap();
+    stop::require_quorum_of_others(&third).await.unwrap();
+    let leader = third.client.status().await.unwrap().leader;
+    let first = via(&cluster, 1, AMPLE).client.status().await.unwrap();
+    cluster.kill(if first.header.unwrap().member_id == leader {
+        2
+    } else {
+        1
+    });
+    let refused = stop::require_quorum_of_others(&third).await.unwrap_err();
+    assert_eq!(refused.code, "quorum-would-be-lost");
 }
