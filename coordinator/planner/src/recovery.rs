@@ -122,14 +122,18 @@ fn make(facts: &Facts, recovery: &Recovery, now: Time) -> Membership {
     Membership::Continue(MembershipStep::Recover { node: node.clone() })
 }
 
-/// Seen to serve, by itself.
+/// Seen to serve, by itself. A learner that somebody has added since is an orphan, and those are dealt with only afterwards.
 fn alone(facts: &Facts, intent: &Intent, recovery: &Recovery) -> bool {
     let Some(node) = intent.node(&recovery.node) else {
         return false;
     };
     match &facts.etcd.list {
         MemberList::Known(members) => {
-            matches!(members.as_slice(), [only] if only.peer_url == node.peer_url && !only.learner)
+            let counted: Vec<_> = members
+                .iter()
+                .filter(|it| !it.learner || it.started())
+                .collect();
+            matches!(counted.as_slice(), [only] if only.peer_url == node.peer_url && !only.learner)
         }
         MemberList::Unknown | MemberList::Conflict(_) => false,
     }

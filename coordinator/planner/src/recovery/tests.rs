@@ -159,6 +159,16 @@ fn one_row_a_rule() {
             },
             "complete",
         ),
+        (
+            "beside a learner that was added by hand",
+            |f, r| {
+                r.made = true;
+                let mut stray = voter(9);
+                (stray.learner, stray.name) = (true, None);
+                f.etcd.list = MemberList::Known(vec![voter(1), stray]);
+            },
+            "complete",
+        ),
     ];
     for (what, change, expected) in rows {
         let (mut facts, mut recovery) = (lost(), recovery());
