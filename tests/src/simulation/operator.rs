@@ -90,7 +90,7 @@ impl Wish {
                     answer => answer?,
                 }
             }
-            Wish::Leave { node, .. } => match engine.remove_node(WHO, self.removal()).await {
+            Wish::Leave { node, .. } => match engine.remove_node(WHO, self.removal(world)).await {
                 // It has left with an operation whose answer was lost.
                 Err(problem) if problem.code == "not-found-node" => return Ok(Asked::NothingToDo),
                 // Its successor has joined with an operation that ended when the coordinator was restored: the refusal says how to go on.
@@ -99,7 +99,7 @@ impl Wish {
                         replace: false,
                         successor: String::new(),
                         address: String::new(),
-                        ..self.removal()
+                        ..self.removal(world)
                     };
                     engine.remove_node(WHO, alone).await?
                 }
@@ -112,7 +112,7 @@ impl Wish {
         })
     }
 
-    fn removal(&self) -> RemovalRequest {
+    fn removal(&self, world: &World) -> RemovalRequest {
         let Wish::Leave {
             node,
             state,
@@ -124,7 +124,8 @@ impl Wish {
         let other = successor.filter(|it| it != node);
         RemovalRequest {
             node: name_of(*node),
-            dead: *state == Leaver::Dead,
+            // As the refusal advises, after a restore from the moment in which it had been shut out and was still in the file.
+            dead: *state == Leaver::Dead || is_shut_out(world, &name_of(*node)),
             replace: successor.is_some(),
             successor: other.map(name_of).unwrap_or_default(),
             address: other.map(address_of).unwrap_or_default(),
@@ -240,9 +241,6 @@ async fn renew(world: &Arc<World>, name: &str) {
 
 /// Whose place a new machine of the same name takes is shut out first.
 async fn come_back(world: &Arc<World>, wish: &Wish) {
-    let Some(at) = *world.in_charge.borrow() else {
-        return;
-    };
     let Wish::Leave {
         node,
         successor: Some(successor),
@@ -252,16 +250,16 @@ async fn come_back(world: &Arc<World>, wish: &Wish) {
         return;
     };
     let name = name_of(*node);
-    let out = |world: &World| {
-        world
-            .lock()
-            .machines
-            .get(&name)
-            .is_some_and(|it| it.shut_out(at))
-    };
-    if node == successor && out(world) {
+    if node == successor && is_shut_out(world, &name) {
         renew(world, &name).await;
     }
+}
+
+fn is_shut_out(world: &World, name: &str) -> bool {
+    let at = *world.in_charge.borrow();
+    let state = world.lock();
+    at.zip(state.machines.get(name))
+        .is_some_and(|(at, it)| it.shut_out(at))
 }
 
 async fn apply(engine: &Engine, file: String) -> Result<ApplyResponse, Problem> {
