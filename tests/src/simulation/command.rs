@@ -140,6 +140,8 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
         sum.failed.len(),
         sum.schedules
     );
+    let missed = sum.coverage.missed(sum.schedules);
+    ensure!(missed.is_empty(), "crashes do not reach {missed:?}");
     Ok(())
 }
 

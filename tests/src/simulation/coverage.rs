@@ -37,6 +37,14 @@ impl Coverage {
         all.map(|(change, _)| change.as_str()).collect()
     }
 
+    /// Of those, the ones that were made so often that chance does not explain it; and in most schedules, unlike those of a restore,
+    /// which no coordinator makes.
+    pub fn missed(&self, schedules: u64) -> Vec<&str> {
+        let mut spared = self.spared();
+        spared.retain(|change| self.0[*change].written >= OFTEN.max(schedules / 2));
+        spared
+    }
+
     pub fn percent(&self) -> usize {
         let all = self.0.len();
         100 * (all - self.spared().len()) / all.max(1)
@@ -74,6 +82,8 @@ impl fmt::Display for Coverage {
 
 /// One in so many changes is marked in each schedule, on either side of the disk.
 const MARKED: u64 = 60;
+/// A schedule makes a change up to five times, so that some ten crashes are due by then.
+const OFTEN: u64 = 50 * MARKED;
 
 /// Beside the disk of one coordinator.
 pub struct Witness {

@@ -8,11 +8,11 @@ use super::schedule::{Options, run};
 use super::wish::{Leaver, Wish};
 use quorate_planner::dead;
 
-/// What an ordinary test run has time for: one to three minutes on two cores, unoptimized. More: `tests/run simulate`.
-const ORDINARY: u64 = 500;
+/// For `cargo test` by itself: `tests/run` goes through thousands beside it.
+const ORDINARY: u64 = 40;
 const JOBS: usize = 2;
 /// Of machines that die, which take a small part of that.
-const OF_PODS: u64 = 2_000;
+const OF_PODS: u64 = 200;
 
 #[test]
 fn schedules_keep_the_invariants() {
