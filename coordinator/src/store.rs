@@ -2,14 +2,16 @@
 //!
 //! ```text
 //!   read, scan ──> records in memory <── published after ──┐
-//!   commit ──> bounded queue ──> one writer thread ──> one group: sled batch + flush + fsync
+//!   commit ──> bounded queue ──> one writer thread ──> one group: a line of the tail, one sync ──> checkpoint: sled
 //! ```
 //!
 //! - [`Key`], [`Prefix`], [`Transaction`]: what callers use. Reads see only what is durable.
 //! - [`Held`]: records that are read again and again.
-//! - `disk`: sled behind the recipe that makes it safe; `export`, `tail`: the second copy it is rebuilt from;
+//! - `tail`: the write-ahead log; `disk`: sled behind the recipe that makes it safe; `checkpoint`: from the one to the other;
+//!   `export`: the second copy, which sled is rebuilt from;
 //!   `recovery`: what happens at open; `durable`: these together; `simulated`: a disk for simulations.
 
+mod checkpoint;
 mod copy;
 mod disk;
 mod durable;

@@ -57,8 +57,9 @@ impl Copy {
     /// One for each record.
     pub fn lines(&self) -> impl Iterator<Item = Result<String, StoreError>> {
         self.records.map.iter().map(|(key, record)| {
-            let written = Written::new(key, Some(record))?;
-            line::encode(&written).map_err(|error| StoreError::Encode {
+            let text = line::of(|out| Written::write(out, key, Some(record)));
+            let text = text.and_then(|it| String::from_utf8(it).map_err(std::io::Error::other));
+            text.map_err(|error| StoreError::Encode {
                 key: key.to_string(),
                 reason: error.to_string(),
             })

@@ -1,6 +1,7 @@
 //! The database: sled 0.34, used in the one way that keeps what it was given.
 //!
-//! - Its flush is no fsync on Linux, so a second handle on its file does that before anything is acknowledged.
+//! - Its flush is no fsync on Linux, so a second handle on its file does that after each write.
+//!   Large pages go to files of their own in "blobs", which it never syncs at all.
 //! - A crash while it writes a snapshot leaves "snap.*.generating", which it would take for the newest one: removed
 //!   before it opens.
 //! - It may panic on damaged files: every call is guarded, and a panic counts as damage.
@@ -8,12 +9,12 @@
 //!   so that records that are missing are noticed as well.
 
 use super::StoreError;
-use super::record::{Record, Records, Revision};
-use super::staged::Writes;
+use super::record::{Record, Records, Revision, Writes};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,9 +23,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Pages that sled keeps in memory. All records are in memory anyway, so this only serves its writes.
-const CACHE_BYTES: u64 = 4 * 1024 * 1024;
+const CACHE_BYTES: u64 = 1024 * 1024;
+/// Records of one batch. sled frees nothing while it applies one, and copies a page for each record.
+const BATCH: usize = 64;
 /// Free space below which nothing is written any more: sled cannot go on after a write that hit the end of the disk.
 const MIN_FREE: u64 = 8 * 1024 * 1024;
+/// Times the bytes of its records that sled's files may take in ordinary use, and a size that is not worth a compaction.
+const SPACE_AMPLIFICATION: u64 = 10;
+const SMALL_BYTES: u64 = 8 * 1024 * 1024;
 /// sled's threads end within milliseconds; beyond this they hang.
 const RELEASE: Duration = Duration::from_secs(5);
 /// A lock cannot be waited for with a limit, so it is tried this often.
@@ -38,13 +44,17 @@ pub(crate) struct Disk {
     /// sled's own file once more.
     sync: File,
     summary: Summary,
+    synced_blobs: BTreeSet<PathBuf>,
 }
 
-/// Of all records together. Written with every group.
+/// Of all records together. Written with every batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Summary {
     count: u64,
     sum: u64,
+    /// Where the last write was to lead.
+    #[serde(default)]
+    target: Revision,
 }
 
 impl Disk {
@@ -54,8 +64,10 @@ impl Disk {
     }
 
     fn open_or_make(folder: &Path, new: bool) -> Result<(Self, Records), StoreError> {
-        remove_unfinished(folder)?;
-        wait_for_release(&folder.join("db"))?;
+        remove_files(folder, |name| {
+            name.starts_with("snap.") && name.ends_with(".generating")
+        })?;
+        wait_for_release(folder)?;
         guard(|| {
             let db = sled::Config::new()
                 .path(folder)
@@ -80,6 +92,7 @@ impl Disk {
                 db,
                 sync,
                 summary,
+                synced_blobs: BTreeSet::new(),
             };
             Ok((disk, records))
         })
@@ -97,39 +110,92 @@ impl Disk {
         disk.close()
     }
 
-    /// Returns once the group is on the disk. After an error this database has to be opened anew.
+    /// Returns once it is on the disk. After an error this database has to be opened anew.
+    ///
+    /// A crash may leave a part of it, under the revision of before: the tail has all of it, and is applied from there.
     pub fn write(
         &mut self,
         base: &Records,
         writes: &Writes,
         revision: Revision,
     ) -> Result<(), StoreError> {
-        let mut summary = self.summary;
-        let mut batch = sled::Batch::default();
-        for (key, record) in writes {
-            if let Some(old) = base.get(key) {
-                summary.remove(key, &old);
+        let last = self.begin(base, writes, revision)?;
+        self.apply(last, revision)?;
+        self.sync()
+    }
+
+    /// Beyond the records' revision if they hold a part of a write.
+    pub fn target(&self) -> Revision {
+        self.summary.target
+    }
+
+    pub fn sync(&mut self) -> Result<(), StoreError> {
+        let synced = self.sync_blobs().and_then(|()| self.sync.sync_data());
+        synced.map_err(|error| StoreError::io("sync", &self.folder, &error))
+    }
+
+    fn sync_blobs(&mut self) -> std::io::Result<()> {
+        let folder = self.folder.join("blobs");
+        let blobs = fs::read_dir(&folder)?.map(|entry| Ok(entry?.path()));
+        let blobs: BTreeSet<PathBuf> = blobs.collect::<std::io::Result<_>>()?;
+        let folder = (blobs != self.synced_blobs).then_some(&folder);
+        for new in blobs.difference(&self.synced_blobs).chain(folder) {
+            match File::open(new) {
+                // sled's threads remove old ones at any time.
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                opened => opened?.sync_all()?,
             }
-            match record {
+        }
+        self.synced_blobs = blobs;
+        Ok(())
+    }
+
+    /// Applies all batches but the last, which it returns.
+    pub(super) fn begin(
+        &mut self,
+        base: &Records,
+        writes: &Writes,
+        revision: Revision,
+    ) -> Result<sled::Batch, StoreError> {
+        self.summary.target = revision;
+        let mut batch = sled::Batch::default();
+        let changes = writes.iter().map(|(key, new)| (key, base.get(key), new));
+        let changes = changes.filter(|(_, old, new)| old.is_some() || new.is_some());
+        for (count, (key, old, new)) in (1..).zip(changes) {
+            if let Some(old) = old {
+                self.summary.remove(key, &old);
+            }
+            match new {
                 Some(record) => {
-                    summary.add(key, record);
+                    self.summary.add(key, record);
                     batch.insert(key.as_bytes(), record.encode(key));
                 }
                 None => batch.remove(key.as_bytes()),
             }
+            if count % BATCH == 0 {
+                self.apply(std::mem::take(&mut batch), base.revision)?;
+            }
         }
-        batch.insert(SUMMARY, summary.record(revision)?.encode(SUMMARY));
+        Ok(batch)
+    }
+
+    fn apply(&self, mut batch: sled::Batch, revision: Revision) -> Result<(), StoreError> {
+        batch.insert(SUMMARY, self.summary.record(revision)?.encode(SUMMARY));
         guard(|| {
-            let fail = |error: sled::Error| sled_error(&self.folder, &error);
-            self.db.apply_batch(batch).map_err(fail)?;
-            self.db.flush().map_err(fail)?;
-            let file = self.folder.join("db");
-            self.sync
-                .sync_data()
-                .map_err(|error| StoreError::io("sync", &file, &error))
-        })?;
-        self.summary = summary;
-        Ok(())
+            let flushed = self.db.apply_batch(batch).and_then(|()| self.db.flush());
+            flushed
+                .map(drop)
+                .map_err(|error| sled_error(&self.folder, &error))
+        })
+    }
+
+    pub fn is_mostly_empty(&self, records: &Records) -> bool {
+        let bytes = records
+            .map
+            .iter()
+            .map(|(key, it)| (key.len() + it.value.len()) as u64);
+        let usual = (bytes.sum::<u64>() * SPACE_AMPLIFICATION).max(SMALL_BYTES);
+        self.db.size_on_disk().is_ok_and(|size| size > usual)
     }
 
     pub fn close(self) -> Result<(), StoreError> {
@@ -145,17 +211,16 @@ impl Disk {
     pub fn abandon(self) {
         abandon(self.db);
     }
+}
 
-    /// Asked before each write.
-    pub fn check_space(&self) -> Result<(), StoreError> {
-        let stat = statvfs(&self.folder)
-            .map_err(|errno| StoreError::io("look at", &self.folder, &errno.into()))?;
-        let free = stat.blocks_available().saturating_mul(stat.fragment_size());
-        if free < MIN_FREE {
-            return Err(StoreError::NoSpace(self.folder.clone()));
-        }
-        Ok(())
+/// Asked before each commit.
+pub(crate) fn check_space(folder: &Path) -> Result<(), StoreError> {
+    let stat = statvfs(folder).map_err(|errno| StoreError::io("look at", folder, &errno.into()))?;
+    let free = stat.blocks_available().saturating_mul(stat.fragment_size());
+    if free < MIN_FREE {
+        return Err(StoreError::NoSpace(folder.to_owned()));
     }
+    Ok(())
 }
 
 impl Summary {
@@ -202,7 +267,7 @@ fn load(folder: &Path, db: &sled::Db, new: bool) -> Result<(Records, Summary), S
     };
     let summary: Summary = serde_json::from_slice(&stated.value)
         .map_err(|error| StoreError::Corrupt(format!("its summary: {error}")))?;
-    if summary != counted {
+    if (summary.count, summary.sum) != (counted.count, counted.sum) {
         return Err(StoreError::Corrupt(format!(
             "{} records are there instead of {}, or others than were written",
             counted.count, summary.count
@@ -212,7 +277,7 @@ fn load(folder: &Path, db: &sled::Db, new: bool) -> Result<(Records, Summary), S
     Ok((records, summary))
 }
 
-fn remove_unfinished(folder: &Path) -> Result<(), StoreError> {
+pub(crate) fn remove_files(folder: &Path, which: fn(&str) -> bool) -> Result<(), StoreError> {
     let fail = |error: std::io::Error| StoreError::io("clean", folder, &error);
     let entries = match fs::read_dir(folder) {
         Ok(entries) => entries,
@@ -221,9 +286,7 @@ fn remove_unfinished(folder: &Path) -> Result<(), StoreError> {
     };
     for entry in entries {
         let entry = entry.map_err(fail)?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        if name.starts_with("snap.") && name.ends_with(".generating") {
+        if which(&entry.file_name().to_string_lossy()) {
             fs::remove_file(entry.path()).map_err(fail)?;
         }
     }
@@ -237,7 +300,8 @@ fn abandon(db: sled::Db) {
 }
 
 /// A closed sled lets go of its file a little later, when its own threads have ended; until then it cannot be opened.
-fn wait_for_release(file: &Path) -> Result<(), StoreError> {
+pub(crate) fn wait_for_release(folder: &Path) -> Result<(), StoreError> {
+    let file = &folder.join("db");
     let fail = |error: std::io::Error| StoreError::io("lock", file, &error);
     let mut handle = match File::open(file) {
         Ok(handle) => handle,

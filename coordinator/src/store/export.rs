@@ -1,6 +1,6 @@
 //! The logical export: all records as lines of text, from which the database can be made anew.
 
-use super::disk::sync_folder;
+use super::disk::{remove_files, sync_folder};
 use super::record::{Records, Revision};
 use super::tail::{self, Written};
 use super::{StoreError, line, number};
@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 /// Exports that are kept: the newest ones, so that a damaged one does not end it.
 pub(crate) const KEPT: usize = 5;
 const PREFIX: &str = "export-";
+const UNFINISHED: &str = ".export-";
 const SUFFIX: &str = ".jsonl";
 /// The form of the file; another form gets another number.
 const FORM: u32 = 1;
@@ -31,7 +32,7 @@ pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> 
         key: PREFIX.to_owned(),
         reason: error.to_string(),
     };
-    let temporary = tempfile::NamedTempFile::with_prefix_in(".export-", folder).map_err(fail)?;
+    let temporary = tempfile::NamedTempFile::with_prefix_in(UNFINISHED, folder).map_err(fail)?;
     let mut out = BufWriter::new(temporary.as_file());
     let header = Header {
         form: FORM,
@@ -42,8 +43,8 @@ pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> 
     let text = line::encode(&header).map_err(encode)?;
     out.write_all(text.as_bytes()).map_err(fail)?;
     for (key, record) in &records.map {
-        let text = line::encode(&Written::new(key, Some(record))?).map_err(encode)?;
-        out.write_all(text.as_bytes()).map_err(fail)?;
+        let text = line::of(|out| Written::write(out, key, Some(record)));
+        text.and_then(|text| out.write_all(&text)).map_err(fail)?;
     }
     out.flush().map_err(fail)?;
     drop(out);
@@ -54,6 +55,11 @@ pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> 
         .map_err(|error| fail(error.error))?;
     sync_folder(folder)?;
     prune(folder)
+}
+
+/// What a crash has left of one.
+pub(crate) fn remove_unfinished(folder: &Path) -> Result<(), StoreError> {
+    remove_files(folder, |name| name.starts_with(UNFINISHED))
 }
 
 /// The newest export that is whole.

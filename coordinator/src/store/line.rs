@@ -4,19 +4,33 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
+const DIGITS: usize = 16;
+
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<String, serde_json::Error> {
     let json = serde_json::to_string(value)?;
-    Ok(format!("{} {json}\n", checksum(&json)))
+    Ok(format!("{} {json}\n", checksum(json.as_bytes())))
+}
+
+/// The same of JSON that is written in its place, as it may be megabytes.
+pub(crate) fn of(
+    json: impl FnOnce(&mut Vec<u8>) -> std::io::Result<()>,
+) -> std::io::Result<Vec<u8>> {
+    let mut line = vec![b' '; DIGITS + 1];
+    json(&mut line)?;
+    let sum = checksum(&line[DIGITS + 1..]);
+    line[..DIGITS].copy_from_slice(sum.as_bytes());
+    line.push(b'\n');
+    Ok(line)
 }
 
 /// None for a line that is damaged or cut short.
 pub(crate) fn decode<T: DeserializeOwned>(line: &str) -> Option<T> {
     let (stated, json) = line.strip_suffix('\n')?.split_once(' ')?;
-    (stated == checksum(json))
+    (stated == checksum(json.as_bytes()))
         .then(|| serde_json::from_str(json).ok())
         .flatten()
 }
 
-fn checksum(json: &str) -> String {
-    hex::encode(&Sha256::digest(json)[..8])
+fn checksum(json: &[u8]) -> String {
+    hex::encode(&Sha256::digest(json)[..DIGITS / 2])
 }

@@ -77,6 +77,9 @@ impl Record {
     }
 }
 
+/// None: removed.
+pub(crate) type Writes = BTreeMap<Arc<str>, Option<Arc<Record>>>;
+
 pub(crate) type Map = BTreeMap<Arc<str>, Arc<Record>>;
 
 #[derive(Clone, Debug, Default)]
@@ -102,14 +105,12 @@ impl Records {
         };
     }
 
-    /// What is on disk instead of what was thought to be: everything may have changed.
-    pub fn replace(&mut self, with: Records) {
-        let mut changes = std::mem::take(&mut self.changes);
-        for key in self.map.keys().chain(with.map.keys()) {
-            let kind = key.split('/').next().unwrap_or_default();
-            *changes.entry(kind.to_owned()).or_default() += 1;
+    /// A whole group.
+    pub fn advance(&mut self, writes: Writes, revision: Revision) {
+        for (key, record) in writes {
+            self.apply(key, record);
         }
-        *self = Records { changes, ..with };
+        self.revision = revision;
     }
 
     pub fn changes(&self, kind: &str) -> u64 {

@@ -1,9 +1,10 @@
-//! Opening the store: the database if it is whole, otherwise one made anew from the newest export and the tail.
+//! Opening the store: the database and what the tail adds to it if they are whole, otherwise one made anew from the newest export and the tail.
 
-use super::disk::{Disk, sync_folder};
+use super::disk::{Disk, check_space, sync_folder, wait_for_release};
 use super::lock::Lock;
 use super::record::{Records, Revision};
 use super::{StoreError, export, tail};
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -50,10 +51,17 @@ pub(crate) fn open(places: &Places) -> Result<Opened, StoreError> {
             .map_err(|error| StoreError::io("create", folder, &error))?;
     }
     let lock = Lock::take(&places.folder)?;
+    export::remove_unfinished(&places.exports())?;
+    remove_import(places)?;
     let (disk, records) = match attempt(places)? {
+        Attempt::Whole(disk, records)
+            if disk.is_mostly_empty(&records) && check_space(&places.folder).is_ok() =>
+        {
+            compact(places, disk, records)?
+        }
         Attempt::Whole(disk, records) => (disk, records),
-        Attempt::Damaged(reason) => {
-            restore(places, &reason)?;
+        Attempt::Damaged(reason, salvaged) => {
+            restore(places, &reason, salvaged)?;
             Disk::open(&places.database())?
         }
     };
@@ -67,50 +75,90 @@ pub(crate) fn open(places: &Places) -> Result<Opened, StoreError> {
 
 enum Attempt {
     Whole(Disk, Records),
-    Damaged(String),
+    /// Why, and what could be read all the same.
+    Damaged(String, Option<Records>),
 }
 
 fn attempt(places: &Places) -> Result<Attempt, StoreError> {
-    let promised = tail::newest(&places.exports())?;
-    let exported = export::list(&places.exports())?.last().map(|(at, _)| *at);
-    let promised = promised.max(exported);
+    let exports = places.exports();
+    let exported = export::list(&exports)?.last().map(|(at, _)| *at);
     if !places.database().exists() {
         // Also what a crash in the middle of a restore leaves.
-        if promised.is_some() {
-            return Ok(Attempt::Damaged("the database is gone".to_owned()));
+        if exported.is_some() || !tail::list(&exports)?.is_empty() {
+            return Ok(Attempt::Damaged("the database is gone".to_owned(), None));
         }
         import(places, &Records::default())?;
         rename(&places.import(), &places.database())?;
         sync_folder(&places.folder)?;
     }
-    match Disk::open(&places.database()) {
-        Ok((disk, records)) if promised.is_none_or(|promised| records.revision >= promised) => {
-            Ok(Attempt::Whole(disk, records))
-        }
-        Ok((disk, records)) => {
+    let (mut disk, mut records) = match Disk::open(&places.database()) {
+        Ok(opened) => opened,
+        Err(StoreError::Corrupt(reason)) => return Ok(Attempt::Damaged(reason, None)),
+        Err(other) => return Err(other),
+    };
+    let sequel = tail::after(&exports, records.revision)?;
+    let (reached, promised) = (sequel.reached, sequel.promised.max(disk.target()));
+    let is_consistent = reached >= disk.target();
+    let caught_up = match exported.filter(|at| records.revision < *at) {
+        Some(exported) => Err(behind(records.revision, exported)),
+        None if reached < promised => Err(behind(reached, promised)),
+        // What a killed process wrote last is relied on from here.
+        None if reached == records.revision => disk.sync(),
+        None => disk.write(&records, &sequel.writes, reached),
+    };
+    records.advance(sequel.writes, reached);
+    match caught_up {
+        Ok(()) => Ok(Attempt::Whole(disk, records)),
+        Err(StoreError::Corrupt(reason)) => {
             disk.abandon();
-            Ok(Attempt::Damaged(format!(
-                "the database ends at revision {}, but {} was committed",
-                records.revision.0,
-                promised.unwrap_or_default().0
-            )))
+            Ok(Attempt::Damaged(reason, is_consistent.then_some(records)))
         }
-        Err(StoreError::Corrupt(reason)) => Ok(Attempt::Damaged(reason)),
         Err(other) => Err(other),
     }
 }
 
+/// sled uses again what was freed, but its file stays about as large as it ever was. Where this fails, the old one does as well.
+fn compact(places: &Places, disk: Disk, records: Records) -> Result<(Disk, Records), StoreError> {
+    disk.close()?;
+    let (new, old) = (places.import(), places.database());
+    let exchanged = import(places, &records).and_then(|()| {
+        wait_for_release(&old)?;
+        wait_for_release(&new)?;
+        renameat2(AT_FDCWD, &new, AT_FDCWD, &old, RenameFlags::RENAME_EXCHANGE)
+            .map_err(|errno| StoreError::io("exchange", &old, &errno.into()))
+    });
+    drop(records);
+    sync_folder(&places.folder)?;
+    if let Err(error) = exchanged.and(remove_import(places)) {
+        tracing::warn!(%error, "the database was not compacted");
+    }
+    Disk::open(&old)
+}
+
+pub(super) fn behind(found: Revision, committed: Revision) -> StoreError {
+    let (found, committed) = (found.0, committed.0);
+    StoreError::Corrupt(format!(
+        "the database ends at revision {found}, but {committed} was committed"
+    ))
+}
+
 /// Makes the new database beside the old one and then exchanges them, so that a crash at any point loses nothing.
-fn restore(places: &Places, reason: &str) -> Result<(), StoreError> {
-    let exports = places.exports();
-    let Some(mut records) = backup(&exports)? else {
+fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(), StoreError> {
+    let copies = salvaged.into_iter().chain(backup(&places.exports())?);
+    let Some(mut records) = copies.max_by_key(|it| it.revision) else {
         return Err(StoreError::Corrupt(format!(
             "{}: {reason}; there is no export to restore from",
             places.database().display()
         )));
     };
     let restored = records.revision;
-    records.revision = Revision(restored.0.saturating_add(GAP));
+    let exported = export::list(&places.exports())?.pop().unwrap_or_default().0;
+    let highest = tail::after(&places.exports(), restored)?
+        .promised
+        .max(exported);
+    records.revision = Revision(highest.0.saturating_add(GAP));
+    // No tail leads across the gap.
+    export::write(&places.exports(), &records)?;
     import(places, &records)?;
     let database = places.database();
     let aside = places
@@ -153,11 +201,15 @@ pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreE
 
 /// A database beside the place where it belongs.
 fn import(places: &Places, records: &Records) -> Result<(), StoreError> {
+    Disk::create(&places.import(), records)
+}
+
+fn remove_import(places: &Places) -> Result<(), StoreError> {
     let folder = places.import();
     if folder.exists() {
         fs::remove_dir_all(&folder).map_err(|error| StoreError::io("remove", &folder, &error))?;
     }
-    Disk::create(&folder, records)
+    Ok(())
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
@@ -169,7 +221,8 @@ fn backup(exports: &Path) -> Result<Option<Records>, StoreError> {
     let exported = export::newest(exports)?;
     let has_export = exported.is_some();
     let mut records = exported.unwrap_or_default();
-    tail::replay(exports, &mut records)?;
+    let sequel = tail::after(exports, records.revision)?;
+    records.advance(sequel.writes, sequel.reached);
     Ok((has_export || records.revision > Revision::default()).then_some(records))
 }
 

@@ -3,8 +3,7 @@
 //! The queue, the groups and the conditions are those of every store; only the thread is a task here, so that a schedule runs in
 //! virtual time and follows from its seed.
 
-use super::record::{Records, Revision};
-use super::staged::Writes;
+use super::record::{Records, Revision, Writes};
 use super::transaction::Change;
 use super::writer::{Backend, Job, answer_all, collect, commit};
 use super::{Shared, StoreError};
@@ -119,10 +118,6 @@ impl Life {
 }
 
 impl Backend for Life {
-    fn ready(&mut self, _: &Shared) -> Result<(), StoreError> {
-        Ok(())
-    }
-
     fn write(
         &mut self,
         _: &Records,
@@ -133,18 +128,11 @@ impl Backend for Life {
         if state.lives != self.number {
             return Err(StoreError::Closed);
         }
-        for (key, record) in writes {
-            state.records.apply(key.clone(), record.clone());
-        }
-        state.records.revision = revision;
+        state.records.advance(writes.clone(), revision);
         drop(state);
         self.last.clone_from(writes);
         Ok(())
     }
-
-    fn written(&mut self, _: &Shared) {}
-
-    fn close(&mut self, _: &Shared) {}
 }
 
 /// The writer as a task.

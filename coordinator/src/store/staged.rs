@@ -1,13 +1,9 @@
 //! A group of transactions on its way to the disk: each is judged on what the ones before it will have written.
 
-use super::record::{Record, Records, Revision};
+use super::record::{Record, Records, Revision, Writes};
 use super::transaction::{Change, Condition};
 use super::{AUDIT_KEPT, Key, Kind, Prefix, StoreError, Transaction};
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// None: removed.
-pub(crate) type Writes = BTreeMap<Arc<str>, Option<Arc<Record>>>;
 
 pub(crate) struct Staged<'a> {
     base: &'a Records,

@@ -1,7 +1,7 @@
 //! The one thread that writes. Takes all that waits as one group, so that one fsync serves many callers.
 
-use super::record::{Records, Revision};
-use super::staged::{Staged, Writes};
+use super::record::{Records, Revision, Writes};
+use super::staged::Staged;
 use super::{Shared, StoreError, Transaction};
 use tokio::sync::{mpsc, oneshot};
 
@@ -16,9 +16,7 @@ pub(crate) enum Job {
 pub(crate) type Reply = oneshot::Sender<Result<Revision, StoreError>>;
 
 /// Where groups go.
-pub(crate) trait Backend: Send + 'static {
-    /// Before each group. After a failed write: opens again, and brings the records in memory to what is on disk.
-    fn ready(&mut self, shared: &Shared) -> Result<(), StoreError>;
+pub(crate) trait Backend: Sized + Send + 'static {
     /// Returns once the group is durable.
     fn write(
         &mut self,
@@ -26,32 +24,21 @@ pub(crate) trait Backend: Send + 'static {
         writes: &Writes,
         revision: Revision,
     ) -> Result<(), StoreError>;
-    /// After a group was published.
-    fn written(&mut self, shared: &Shared);
-    fn close(&mut self, shared: &Shared);
+    fn close(self) {}
 }
 
 pub(crate) struct Memory;
 
 impl Backend for Memory {
-    fn ready(&mut self, _: &Shared) -> Result<(), StoreError> {
-        Ok(())
-    }
-
     fn write(&mut self, _: &Records, _: &Writes, _: Revision) -> Result<(), StoreError> {
         Ok(())
     }
-
-    fn written(&mut self, _: &Shared) {}
-
-    fn close(&mut self, _: &Shared) {}
 }
 
 pub(crate) fn run(mut backend: impl Backend, shared: &Shared, mut jobs: mpsc::Receiver<Job>) {
     while let Some(first) = jobs.blocking_recv() {
         let (group, close) = collect(first, &mut jobs);
         answer_all(commit(&mut backend, shared, group));
-        backend.written(shared);
         if close {
             break;
         }
@@ -65,7 +52,7 @@ pub(crate) fn run(mut backend: impl Backend, shared: &Shared, mut jobs: mpsc::Re
         }
     }
     answer_all(commit(&mut backend, shared, rest));
-    backend.close(shared);
+    backend.close();
     drop(jobs);
 }
 
@@ -97,12 +84,6 @@ pub(super) fn commit(
     if group.is_empty() {
         return Vec::new();
     }
-    if let Err(error) = backend.ready(shared) {
-        return group
-            .into_iter()
-            .map(|(_, reply)| (reply, Err(error.clone())))
-            .collect();
-    }
     let mut answers = Vec::with_capacity(group.len());
     let mut accepted = Vec::with_capacity(group.len());
     let (result, writes, revision) = shared.records(|records| {
@@ -120,20 +101,11 @@ pub(super) fn commit(
         (result, staged.writes, staged.revision)
     });
     if result.is_ok() {
-        publish(shared, writes, revision);
+        shared.change(|records| records.advance(writes, revision));
     }
     let written = accepted.into_iter();
     answers.extend(written.map(|(reply, revision)| (reply, result.clone().map(|()| revision))));
     answers
-}
-
-fn publish(shared: &Shared, writes: Writes, revision: Revision) {
-    shared.change(|records| {
-        for (key, record) in writes {
-            records.apply(key, record);
-        }
-        records.revision = revision;
-    });
 }
 
 pub(super) fn answer_all(answers: Vec<(Reply, Result<Revision, StoreError>)>) {

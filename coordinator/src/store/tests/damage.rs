@@ -108,18 +108,75 @@ fn each_4_kib() {
     println!("{steps} steps: restored after {flipped} flips, {cut} cuts");
 }
 
-/// The state of a store whose process died: no last export, only the tail.
+/// The state of a store whose process died: the tail alone has its last five commits.
 fn killed(folder: &Path) -> Vec<(String, u64)> {
     let live = tempfile::tempdir().unwrap();
     filled(live.path());
+    copy(live.path(), folder);
     let store = open(live.path());
     for at in 0..5 {
         store
             .commit_blocking(put(&format!("late{at}"), at))
             .unwrap();
     }
-    copy(live.path(), folder);
+    fs::copy(last_tail(live.path()), last_tail(folder)).unwrap();
     all(&store)
+}
+
+fn last_tail(folder: &Path) -> PathBuf {
+    folder.join(format!("exports/tail-{}", number(10)))
+}
+
+#[test]
+fn a_torn_last_line_is_a_crash_and_any_other_is_damage() {
+    for (torn, left, notices) in [("late4", 14, 0), ("late2", 12, 1)] {
+        let folder = tempfile::tempdir().unwrap();
+        killed(folder.path());
+        let tail = last_tail(folder.path());
+        let text = fs::read_to_string(&tail).unwrap();
+        fs::write(&tail, text.replace(torn, "\0\0\0\0\0")).unwrap();
+        let store = open(folder.path());
+        assert_eq!((all(&store).len(), store.notices().len()), (left, notices));
+    }
+}
+
+#[test]
+fn half_a_checkpoint_is_completed_or_taken_back() {
+    for (tail_is_there, records, notices) in [(true, 110, 0), (false, 10, 1)] {
+        let folder = tempfile::tempdir().unwrap();
+        filled(folder.path());
+        let revision = Revision(11);
+        let record = Arc::new(Record {
+            revision,
+            value: b"1".to_vec(),
+        });
+        let write = |at| (format!("node/more{at}").into(), Some(Arc::clone(&record)));
+        let writes = (0..100).map(write).collect();
+        let (mut disk, base) = disk::Disk::open(&folder.path().join("db")).unwrap();
+        disk.begin(&base, &writes, revision).unwrap();
+        disk.close().unwrap();
+        if tail_is_there {
+            let tail = tail::Tail::start(&folder.path().join("exports"), base.revision);
+            tail.unwrap().append(&writes, revision).unwrap();
+        }
+        let store = open(folder.path());
+        assert_eq!(
+            (all(&store).len(), store.notices().len()),
+            (records, notices)
+        );
+    }
+}
+
+/// Its sync failed, and it got to the disk all the same.
+#[test]
+fn a_write_that_failed_gives_way_to_the_one_that_took_its_place() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut expected = killed(folder.path());
+    let mut next = tail::Tail::start(&folder.path().join("exports"), Revision(14)).unwrap();
+    next.append(&[("node/n0".into(), None)].into(), Revision(15))
+        .unwrap();
+    expected.retain(|(name, _)| name != "late4" && name != "n0");
+    assert_eq!(all(&open(folder.path())), expected);
 }
 
 #[test]

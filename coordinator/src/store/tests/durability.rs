@@ -1,7 +1,7 @@
 //! What was acknowledged is there after the store was opened again.
 
 use super::*;
-use crate::store::staged::Writes;
+use crate::store::record::Writes;
 use crate::store::writer::{self, Backend};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -32,10 +32,13 @@ fn a_second_process_is_refused() {
 fn an_unfinished_snapshot_does_no_harm() {
     let folder = tempfile::tempdir().unwrap();
     let before = filled(folder.path());
-    let left = folder.path().join("db/snap.00000000FFFFFFFF.generating");
-    std::fs::write(&left, b"half").unwrap();
+    let left = ["db/snap.00000000FFFFFFFF.generating", "exports/.export-x"]
+        .map(|it| folder.path().join(it));
+    for file in &left {
+        std::fs::write(file, b"half").unwrap();
+    }
     let store = open(folder.path());
-    assert!(!left.exists());
+    assert!(!left.iter().any(|it| it.exists()));
     assert_eq!(all(&store), before);
     assert!(store.notices().is_empty());
 }
@@ -74,23 +77,52 @@ fn size(folder: &Path) -> u64 {
     sizes.sum()
 }
 
-/// As reports of orders and rounds do it, for years.
+/// As orders and the audit trail do it, for years. Each write is a checkpoint.
 #[test]
-fn records_that_change_again_and_again_take_no_more_room() {
+fn records_that_come_change_and_go_take_no_more_room() {
     let folder = tempfile::tempdir().unwrap();
-    let store = open(folder.path());
+    disk::Disk::create(folder.path(), &Records::default()).unwrap();
+    let (mut disk, mut records) = disk::Disk::open(folder.path()).unwrap();
     let mut sizes = Vec::new();
-    for round in 0..200 {
-        let value = format!("{round}").repeat(1_000);
-        let all = (0..100).fold(Transaction::new(), |all, node| {
-            all.put(Key::node(&node.to_string()), &value)
-        });
-        store.commit_blocking(all).unwrap();
-        if round % 20 == 19 {
-            sizes.push(size(&folder.path().join("db")));
+    for round in 1..=200 {
+        let revision = Revision(round);
+        let record = Some(Arc::new(Record {
+            revision,
+            value: vec![b'1'; 2_000],
+        }));
+        let mut writes = Writes::new();
+        for node in 0..40 {
+            let order = |round| format!("order/{}-{node}", number(round)).into();
+            writes.insert(format!("node/{node}").into(), record.clone());
+            writes.insert(order(round), record.clone());
+            writes.insert(order(round - 1), None);
+        }
+        disk.write(&records, &writes, revision).unwrap();
+        records.advance(writes, revision);
+        if round % 20 == 0 {
+            sizes.push(size(folder.path()));
         }
     }
     assert!(sizes[9] < 2 * sizes[3], "{sizes:?}");
+}
+
+#[test]
+fn a_database_that_is_mostly_empty_is_compacted_at_the_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let before = filled(folder.path());
+    let large = "x".repeat(4_000);
+    let many = (0..3_000).fold(Transaction::new(), |all, at| {
+        all.put(Key::order("c", &number(at)), &large)
+    });
+    open(folder.path()).commit_blocking(many).unwrap();
+    let none = Transaction::new().delete_all(Prefix::all(Kind::Order));
+    let revision = open(folder.path()).commit_blocking(none).unwrap();
+    let full = size(&folder.path().join("db"));
+    let store = open(folder.path());
+    let left = size(&folder.path().join("db"));
+    assert!(left < full / 10, "{left} of {full}");
+    assert_eq!((all(&store), store.revision()), (before, revision));
+    assert!(store.notices().is_empty());
 }
 
 /// Counts the writes that would each end in an fsync, the first of which takes long.
@@ -100,20 +132,12 @@ struct Slow {
 }
 
 impl Backend for Slow {
-    fn ready(&mut self, _: &Shared) -> Result<(), StoreError> {
-        Ok(())
-    }
-
     fn write(&mut self, _: &Records, _: &Writes, _: Revision) -> Result<(), StoreError> {
         if self.writes.fetch_add(1, Ordering::SeqCst) == 0 {
             self.go.recv().unwrap();
         }
         Ok(())
     }
-
-    fn written(&mut self, _: &Shared) {}
-
-    fn close(&mut self, _: &Shared) {}
 }
 
 #[tokio::test]
@@ -152,20 +176,12 @@ async fn what_waits_for_one_fsync_shares_the_next() {
 struct Failing(bool);
 
 impl Backend for Failing {
-    fn ready(&mut self, _: &Shared) -> Result<(), StoreError> {
-        Ok(())
-    }
-
     fn write(&mut self, _: &Records, _: &Writes, _: Revision) -> Result<(), StoreError> {
         match std::mem::take(&mut self.0) {
             true => Err(StoreError::NoSpace("/".into())),
             false => Ok(()),
         }
     }
-
-    fn written(&mut self, _: &Shared) {}
-
-    fn close(&mut self, _: &Shared) {}
 }
 
 #[test]

@@ -18,7 +18,7 @@ struct Written {
 static WRITTEN: LazyLock<Written> = LazyLock::new(|| {
     let folder = tempfile::tempdir().expect("folder");
     filled(folder.path());
-    // A start writes an export and begins a tail.
+    // Closing has written an export; the next commit begins a tail.
     let store = open(folder.path());
     for at in 0..3 {
         store
@@ -36,13 +36,16 @@ static WRITTEN: LazyLock<Written> = LazyLock::new(|| {
             .find(|bytes| !bytes.is_empty())
             .expect("one of them")
     };
+    let mut tail = newest(tail::list(&exports).expect("listed"));
+    // Or nearly all damage would strike what was written ahead.
+    tail.retain(|byte| *byte != 0);
     let record = Record {
         revision: Revision(7),
         value: br#"{"a":1}"#.to_vec(),
     };
     Written {
         export: newest(export::list(&exports).expect("listed")),
-        tail: newest(tail::list(&exports).expect("listed")),
+        tail,
         record: record.encode("node/a"),
         revision: store.revision().0,
     }
@@ -75,12 +78,10 @@ proptest! {
         // An export is all or nothing; what comes behind all of it does no harm.
         prop_assert!(newest.is_none() || export.starts_with(&WRITTEN.export));
         prop_assert!(newest.is_some() || export != WRITTEN.export);
-        let mut records = newest.unwrap_or_default();
-        let before = records.revision;
-        tail::replay(folder.path(), &mut records).expect("readable");
-        prop_assert!(records.revision >= before && records.revision.0 <= WRITTEN.revision);
-        let promised = tail::newest(folder.path()).expect("readable");
-        prop_assert!(promised.unwrap_or_default().0 <= WRITTEN.revision);
+        let before = newest.unwrap_or_default().revision;
+        let sequel = tail::after(folder.path(), before).expect("readable");
+        prop_assert!(before <= sequel.reached && sequel.reached <= sequel.promised);
+        prop_assert!(sequel.promised.0 <= WRITTEN.revision);
     }
 
     #[test]

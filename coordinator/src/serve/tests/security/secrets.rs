@@ -159,8 +159,8 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         ("the first admin's key", heart(&bench.admin.key_pem)),
         ("sealed material", SEALED.to_owned()),
     ];
-    // A start writes an export of all that there is.
-    let bench = bench.restart().await;
+    // Closing writes an export of all that there is.
+    bench.daemon.parts.store.close().await;
     let mut seen = 0;
     assert_absent(&bench.state(), &secrets, &mut seen);
     assert!(seen >= 5, "there are files to look into");
