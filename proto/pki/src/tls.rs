@@ -7,14 +7,13 @@ use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::CertificateDer;
-use x509_parser::prelude::FromDer;
-use x509_parser::revocation_list::CertificateRevocationList;
 use zeroize::Zeroizing;
 
 use crate::identity::{Identity, Role};
 use crate::pinned::PinnedVerifier;
+use crate::revoked::Unrevoked;
 use crate::{PkiError, Result, der, inspect, key, pem};
 
 /// The one cryptographic provider: ring, with its default suites.
@@ -23,9 +22,14 @@ use crate::{PkiError, Result, der, inspect, key, pem};
 /// installs another one changes nothing here.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
-    PROVIDER
-        .get_or_init(|| Arc::new(rustls::crypto::ring::default_provider()))
-        .clone()
+    let made = PROVIDER.get_or_init(|| {
+        let mut provider = rustls::crypto::ring::default_provider();
+        // As Go and browsers prefer it: as strong as the keys are, and processors have instructions for its hash.
+        let first = CipherSuite::TLS13_AES_128_GCM_SHA256;
+        provider.cipher_suites.sort_by_key(|it| it.suite() != first);
+        Arc::new(provider)
+    });
+    Arc::clone(made)
 }
 
 /// Offered beside HTTP/2 by whoever is no agent, and never chosen. It says in the clear where to wait, so that people are not behind
@@ -59,16 +63,13 @@ impl fmt::Debug for TlsMaterial {
 pub fn mutual_server_config(material: &TlsMaterial, crl_pem: Option<&str>) -> Result<ServerConfig> {
     let cas = pem::certificates("CA bundle", &material.ca_bundle_pem)?;
     let roots = Arc::new(root_store(&cas)?);
-    let mut verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-    if let Some(text) = crl_pem {
-        let lists = pem::revocation_lists("revocation list", text)?;
-        check_lists_cover(&lists, &cas)?;
-        // The CAs are roots and carry no revocation status of their own.
-        verifier = verifier.with_crls(lists).only_check_end_entity_revocation();
-    }
-    let verifier = verifier
+    let mut verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
         .build()
         .map_err(|e| PkiError::tls("client verification", e))?;
+    if let Some(text) = crl_pem {
+        let lists = pem::revocation_lists("revocation list", text)?;
+        verifier = Arc::new(Unrevoked::new(verifier, &lists, &cas)?);
+    }
     let chain = pem::certificates("server certificate", &material.cert_chain_pem)?;
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
@@ -207,32 +208,4 @@ fn complete(chain: &mut Vec<CertificateDer<'static>>, bundle: &str) -> Result<()
         "server certificate",
         "its CA is neither in its chain nor in the bundle",
     ))
-}
-
-fn check_lists_cover(
-    lists: &[rustls_pki_types::CertificateRevocationListDer<'_>],
-    cas: &[CertificateDer<'_>],
-) -> Result<()> {
-    let mut parsed = Vec::new();
-    for list in lists {
-        let Ok(([], list)) = CertificateRevocationList::from_der(list) else {
-            return Err(PkiError::RevocationList {
-                reason: "unreadable".to_owned(),
-            });
-        };
-        parsed.push(list);
-    }
-    for ca in cas {
-        let ca = der::certificate(ca)?;
-        let covered = parsed.iter().any(|list| {
-            list.issuer().as_raw() == ca.subject().as_raw()
-                && list.verify_signature(ca.public_key()).is_ok()
-        });
-        if !covered {
-            return Err(PkiError::RevocationList {
-                reason: format!("there is none signed by {}", ca.subject()),
-            });
-        }
-    }
-    Ok(())
 }

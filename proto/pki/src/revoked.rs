@@ -1,0 +1,109 @@
+//! Refuses clients whose certificates are revoked. rustls would verify the list's signature at each handshake, a third of its
+//! verifications; here the lists are verified once, and read into a set.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use x509_parser::num_bigint::BigUint;
+use x509_parser::prelude::FromDer;
+use x509_parser::revocation_list::CertificateRevocationList;
+
+use crate::{PkiError, der};
+
+/// Refuses all that `inner` does, and more.
+#[derive(Debug)]
+pub(crate) struct Unrevoked {
+    inner: Arc<dyn ClientCertVerifier>,
+    /// Each CA's name, and the serials that it has revoked.
+    revoked: Vec<(Vec<u8>, BTreeSet<BigUint>)>,
+}
+
+impl Unrevoked {
+    /// Each of the CAs must have signed one of the lists.
+    pub fn new(
+        inner: Arc<dyn ClientCertVerifier>,
+        lists: &[CertificateRevocationListDer<'_>],
+        cas: &[CertificateDer<'_>],
+    ) -> crate::Result<Self> {
+        let wrong = |reason| PkiError::RevocationList { reason };
+        let mut parsed = Vec::new();
+        for list in lists {
+            let Ok(([], list)) = CertificateRevocationList::from_der(list) else {
+                return Err(wrong("unreadable".to_owned()));
+            };
+            parsed.push(list);
+        }
+        let mut revoked = Vec::new();
+        for ca in cas {
+            let ca = der::certificate(ca)?;
+            let name = ca.subject().as_raw();
+            let own = parsed.iter().filter(|list| {
+                list.issuer().as_raw() == name && list.verify_signature(ca.public_key()).is_ok()
+            });
+            let mut own = own.peekable();
+            if own.peek().is_none() {
+                return Err(wrong(format!("there is none signed by {}", ca.subject())));
+            }
+            let entries = own.flat_map(|list| list.iter_revoked_certificates());
+            revoked.push((
+                name.to_vec(),
+                entries.map(|it| it.serial().clone()).collect(),
+            ));
+        }
+        Ok(Unrevoked { inner, revoked })
+    }
+}
+
+impl ClientCertVerifier for Unrevoked {
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let verified = self.inner.verify_client_cert(leaf, intermediates, now)?;
+        let leaf = der::certificate(leaf).map_err(|_| CertificateError::BadEncoding)?;
+        let lists = self
+            .revoked
+            .iter()
+            .filter(|(ca, _)| ca == leaf.issuer().as_raw());
+        match lists
+            .map(|(_, serials)| serials.contains(&leaf.serial))
+            .max()
+        {
+            Some(false) => Ok(verified),
+            Some(true) => Err(CertificateError::Revoked.into()),
+            None => Err(CertificateError::UnknownRevocationStatus.into()),
+        }
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.inner.root_hint_subjects()
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.inner.verify_tls12_signature(message, leaf, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.inner.verify_tls13_signature(message, leaf, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.inner.supported_verify_schemes()
+    }
+}
