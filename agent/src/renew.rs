@@ -9,7 +9,7 @@ use quorate_pki::{Hot, KeyRequest, TlsMaterial};
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{Problem, RenewRequest};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -46,13 +46,17 @@ fn step(identity: &AgentIdentity, jitter: f64, now: SystemTime) -> Step {
 impl Renewal {
     pub async fn run(mut self, stop: CancellationToken) {
         let mut jitter = rand::random();
+        let mut renewed: Option<Instant> = None;
         loop {
             let wait = match step(&self.identity, jitter, SystemTime::now()) {
                 Step::Wait(left) => left,
+                // By a clock that is weeks ahead, each new one is due at once.
+                Step::Renew if renewed.is_some_and(|at| at.elapsed() < LONGEST_WAIT) => RETRY,
                 Step::Renew => match self.renew().await {
                     Ok(()) => {
                         jitter = rand::random();
                         tracing::info!("the certificate was renewed");
+                        renewed = Some(Instant::now());
                         Duration::ZERO
                     }
                     Err(problem) => {

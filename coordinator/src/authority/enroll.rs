@@ -113,6 +113,8 @@ impl Authority {
                     enrolled_unix: clock::unix(),
                     serial: certificate.serial.clone(),
                     certificate_expires_unix: certificate.expires_unix,
+                    renewal_day: 0,
+                    renewals: 0,
                     revoked_unix: None,
                 };
                 let used = TokenUse {

@@ -24,6 +24,11 @@ pub struct NodeRecord {
     /// Of the newest certificate.
     pub serial: String,
     pub certificate_expires_unix: i64,
+    /// When it was last renewed, in days since 1970, and how often on that day.
+    #[serde(default)]
+    pub renewal_day: i64,
+    #[serde(default)]
+    pub renewals: u32,
     pub revoked_unix: Option<i64>,
 }
 

@@ -86,3 +86,21 @@ async fn revocations_survive_a_restart() {
         assert_eq!(open().is_denied(&viewer, serial), denied, "{ahead} {ran:?}");
     }
 }
+
+#[tokio::test]
+async fn a_node_gets_only_so_many_certificates_a_day() {
+    let bench = bench();
+    let key = KeyRequest::generate().unwrap();
+    let asked = request(&bench.token("n1").await, "n1", "m1", &key);
+    let id = bench.enroll(&asked).await.unwrap().response.node_id;
+    let renew = async || bench.authority.renew(&id, &key.csr_pem).await;
+    for _ in 0..crate::authority::renew::RENEWALS_A_DAY {
+        renew().await.unwrap();
+    }
+    assert_eq!(renew().await.unwrap_err().code, "exhausted-renewals");
+    let mut yesterday = bench.authority.node(&id).unwrap().unwrap();
+    yesterday.renewal_day -= 1;
+    let written = crate::store::Transaction::new().put(Key::node(&id), &yesterday);
+    bench.store.commit(written).await.unwrap();
+    renew().await.unwrap();
+}
