@@ -11,6 +11,7 @@ use crate::link::failure::Failure;
 use crate::paths::Paths;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{ArtifactRef, FetchArtifactRequest, Problem};
+use std::error::Error;
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -23,6 +24,8 @@ use tonic::transport::Channel;
 const MAX_STALLED: u32 = 5;
 /// Before the next try after a break; times the number of breaks in a row.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Thousands may find no place: each asks again at a moment of its own within this.
+const CROWDED: Duration = Duration::from_secs(10);
 /// Silence in the middle of a stream.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// A wrong digest is most likely a damaged part of an earlier time: it is fetched anew once.
@@ -38,6 +41,8 @@ pub struct FromCoordinator {
 enum Break {
     /// Worth another try from where it stopped.
     Passing(Problem),
+    /// The coordinator has no place for another download: tried for as long as the order has time.
+    Crowded,
     Final(Problem),
 }
 
@@ -92,6 +97,12 @@ impl FromCoordinator {
                 Ok(()) => return Ok(()),
                 Err(Break::Final(problem)) => return Err(problem),
                 Err(Break::Passing(problem)) => problem,
+                Err(Break::Crowded) => {
+                    connection = None;
+                    tracing::info!(artifact = artifact.name, "too many download now, waiting");
+                    tokio::time::sleep(CROWDED.mul_f64(rand::random())).await;
+                    continue;
+                }
             };
             connection = None;
             let brought = slot.part_size(artifact.size)? > before;
@@ -155,7 +166,10 @@ impl FromCoordinator {
         })?;
         dial::beside(&identity)
             .await
-            .map_err(|failure| Break::Passing(failure.problem))
+            .map_err(|failure| match failure.retry_within {
+                Some(_) => Break::Crowded,
+                None => Break::Passing(failure.problem),
+            })
     }
 }
 
@@ -174,6 +188,11 @@ async fn in_time<T>(
 ) -> Result<T, Break> {
     match tokio::time::timeout(CHUNK_TIMEOUT, call).await {
         Ok(Ok(value)) => Ok(value),
+        Ok(Err(status))
+            if status.code() == tonic::Code::ResourceExhausted && status.source().is_none() =>
+        {
+            Err(Break::Crowded)
+        }
         Ok(Err(status)) => {
             let problem = Failure::of_status(endpoint, &status).problem;
             Err(if Failure::is_passing(&status) {

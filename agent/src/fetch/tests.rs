@@ -189,3 +189,21 @@ async fn only_digests_and_plain_names_get_anywhere() {
         assert_eq!(problem.code, "artifact-malformed");
     }
 }
+
+#[tokio::test]
+async fn waits_for_a_place_and_for_its_turn() {
+    let refusals = Mutex::new(vec![Status::resource_exhausted("too many downloads")]);
+    let place = place(Arc::new(move |_| {
+        match refusals.lock().expect("lock").pop() {
+            Some(refusal) => vec![Err(refusal)],
+            None => [vec![Ok(Vec::new())], chunks(&content())].concat(),
+        }
+    }))
+    .await;
+    let file = place
+        .artifacts
+        .fetch(&artifact(&content()))
+        .await
+        .expect("fetched");
+    assert_eq!(fs::read(file).expect("read"), content());
+}

@@ -1,8 +1,10 @@
 //! Steps beside the membership change: as many at once as there are nodes. One function a concern, one step a node a round.
 
 mod balancer;
+mod bounds;
 
 pub use balancer::is_left;
+pub use bounds::{INSTALLS_AT_ONCE, JOINS_AT_ONCE, ORDERS_A_NODE};
 
 use crate::facts::{Facts, Marks, MemberList};
 use crate::founding;
@@ -11,15 +13,6 @@ use crate::membership::held_back;
 use crate::safety;
 use crate::step::{SideStep, StepKind};
 use crate::time::Time;
-use std::collections::BTreeMap;
-
-/// Orders for one agent at a time: some are about other nodes, a thousand of which may need one, and an agent takes a few dozen.
-pub const ORDERS_A_NODE: usize = 16;
-/// Workers that join at the same time: each of them costs an API server some requests a second for as long as it starts.
-pub const JOINS_AT_ONCE: usize = 100;
-/// Or one in so many nodes, if that is more: control planes are sized for their cluster, and each wave of joins costs rounds that look at
-/// all of it.
-const JOIN_WAVES: usize = 10;
 
 pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     let ground = Ground {
@@ -41,7 +34,7 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
             && held_back(facts, step.kind(), subject, now).is_none()
             && facts.failed(subject).is_none()
     });
-    bounded(facts, steps)
+    bounds::bounded(facts, steps)
 }
 
 /// What is the same for all nodes of a round.
@@ -51,28 +44,6 @@ struct Ground {
     founding: Option<NodeName>,
     /// Through whom workers join; none while the endpoint does not serve.
     via: Option<NodeName>,
-}
-
-/// Those that there is room for now; the others come when these have ended.
-fn bounded(facts: &Facts, steps: Vec<SideStep>) -> Vec<SideStep> {
-    let mut on: BTreeMap<&NodeName, usize> = BTreeMap::new();
-    let mut joining = 0;
-    for run in &facts.running {
-        *on.entry(&run.on).or_default() += 1;
-        joining += usize::from(run.kind == StepKind::JoinWorker);
-    }
-    let most = JOINS_AT_ONCE.max(facts.nodes.len() / JOIN_WAVES);
-    let mut taken = Vec::new();
-    for step in &steps {
-        let joins = step.kind() == StepKind::JoinWorker;
-        let there = on.entry(step.nodes().0).or_default();
-        if *there < ORDERS_A_NODE && (!joins || joining < most) {
-            *there += 1;
-            joining += usize::from(joins);
-            taken.push(step.clone());
-        }
-    }
-    taken
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,7 +6,7 @@ use crate::fixtures::{
 use crate::intent::{Digest, Wants};
 use crate::silence::RETURNS_WITHIN_MS;
 
-const WORKERS: usize = 300;
+const WORKERS: usize = INSTALLS_AT_ONCE + 1;
 
 /// A member, and workers that are installed or joined and lack their labels.
 fn many(joined: bool) -> (Facts, Intent) {
@@ -73,6 +73,16 @@ fn workers_join_side_by_side_up_to_a_bound() {
         103,
         "a tenth of a large cluster"
     );
+}
+
+#[test]
+fn nodes_install_side_by_side_up_to_a_bound() {
+    let (mut facts, mut intent) = many(false);
+    for node in intent.nodes.iter_mut().filter(|it| !it.member) {
+        node.wants.install = Digest("other".into());
+    }
+    let (installs, _) = most_at_once(&mut facts, &intent, StepKind::Install);
+    assert_eq!(installs, INSTALLS_AT_ONCE);
 }
 
 #[test]

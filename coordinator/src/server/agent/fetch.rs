@@ -5,13 +5,14 @@ use crate::server::gate::{Bound, Gate, Pass};
 use crate::server::status::to_status;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::{ArtifactChunk, Problem};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -27,6 +28,8 @@ const AT_A_TIME: usize = 128;
 const AHEAD: usize = 1;
 /// A receiver that takes no chunk for so long gives its turn to another; it can ask again from where it was.
 const STALLED: Duration = Duration::from_secs(60);
+/// Who waits for a turn gets an empty chunk this often: agents take half a minute of silence for a broken stream.
+const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
 pub type Chunks = ReceiverStream<Result<ArtifactChunk, Status>>;
 
@@ -55,15 +58,26 @@ impl Fetches {
         let (sender, chunks) = mpsc::channel(AHEAD);
         let turns = Arc::clone(&self.turns);
         tokio::spawn(async move {
-            let turn = tokio::select! {
-                turn = turns.acquire_owned() => turn,
-                () = sender.closed() => return,
-            };
-            if let Ok(turn) = turn {
+            if let Some(turn) = turn(turns, &sender).await {
                 send(file, left, sender, (turn, place)).await;
             }
         });
         Ok(ReceiverStream::new(chunks))
+    }
+}
+
+/// None: the receiver has left.
+async fn turn(
+    turns: Arc<Semaphore>,
+    to: &Sender<Result<ArtifactChunk, Status>>,
+) -> Option<OwnedSemaphorePermit> {
+    let mut turn = pin!(turns.acquire_owned());
+    loop {
+        tokio::select! {
+            turn = &mut turn => return turn.ok(),
+            () = to.closed() => return None,
+            () = sleep(SIGN_OF_LIFE) => drop(to.try_send(Ok(ArtifactChunk::default()))),
+        }
     }
 }
 
@@ -93,4 +107,24 @@ async fn next(file: &mut File, left: u64) -> Result<Vec<u8>, Problem> {
     let read = file.read_exact(&mut data).await;
     read.map_err(|error| Problem::new("file", format!("cannot read an artifact: {error}")))?;
     Ok(data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn who_waits_for_a_turn_hears_of_us() {
+        let turns = Arc::new(Semaphore::new(0));
+        let (sender, mut chunks) = mpsc::channel::<Result<ArtifactChunk, Status>>(AHEAD);
+        let receiver = async {
+            for _ in 0..3 {
+                let chunk = timeout(2 * SIGN_OF_LIFE, chunks.recv()).await;
+                assert!(chunk.unwrap().unwrap().unwrap().data.is_empty());
+            }
+            turns.add_permits(1);
+        };
+        let (got, ()) = tokio::join!(turn(Arc::clone(&turns), &sender), receiver);
+        assert!(got.is_some());
+    }
 }
