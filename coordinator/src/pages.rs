@@ -5,6 +5,8 @@
 pub const NODES: usize = 2_000;
 /// Most certificates at a time: a quarter of a kilobyte each.
 pub const CERTIFICATES: usize = 4_000;
+/// Most tokens at a time: a hundred bytes each.
+pub const TOKENS: usize = 5_000;
 /// Most nodes in one answer of status: a hundred bytes each, and every page looks at its cluster anew.
 pub const STATUS_NODES: usize = 5_000;
 

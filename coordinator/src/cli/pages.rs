@@ -8,7 +8,8 @@ use super::failure::Outcome;
 use super::output;
 use super::render::Show;
 use quorate_proto::v1::{
-    ListCertificatesResponse, ListNodesResponse, Problem, ShowCertificatesResponse, StatusResponse,
+    ListCertificatesResponse, ListNodesResponse, ListTokensResponse, Problem,
+    ShowCertificatesResponse, StatusResponse,
 };
 use tonic::{Response, Status};
 
@@ -96,6 +97,7 @@ macro_rules! list {
 
 // What was counted with the first page stays.
 list!(ListNodesResponse, nodes, |it| it.counts.is_some());
+list!(ListTokensResponse, tokens, |it| it.chosen);
 list!(ListCertificatesResponse, certificates, |it| it.chosen);
 list!(ShowCertificatesResponse, certificates, |it| it.chosen);
 

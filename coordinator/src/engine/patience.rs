@@ -127,7 +127,10 @@ pub(super) fn waited(view: &View, round: &Round) -> Problem {
             reasons.insert(progress.detail.clone());
         }
     }
-    let reasons: Vec<String> = reasons.into_iter().collect();
+    let more = reasons.len().saturating_sub(NAMED);
+    let more = (more > 0).then(|| format!("and {more} more: quorate status"));
+    let reasons: Vec<String> = reasons.into_iter().take(NAMED).chain(more).collect();
+    nodes.truncate(NAMED);
     Problem::new("operation-waited", "nothing has moved for too long")
         .at(nodes.join(", "))
         .because(reasons.join("\n         "))

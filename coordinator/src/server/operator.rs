@@ -52,8 +52,8 @@ impl Operator for OperatorService {
     }
 
     async fn list_tokens(&self, request: Request<ListTokensRequest>) -> Answer<ListTokensResponse> {
-        open(request)?;
-        answer(tokens::list(&self.parts))
+        let (_, request) = open(request)?;
+        answer(tokens::list(&self.parts, &request))
     }
 
     async fn revoke_token(

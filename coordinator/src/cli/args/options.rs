@@ -1,5 +1,6 @@
 //! What each command takes.
 
+use super::LimitArgs;
 use crate::cli::text::units::parse_duration;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
@@ -113,12 +114,26 @@ pub enum TokenCommand {
         ttl: Duration,
     },
     /// List tokens (never their secrets)
-    List(OutputArgs),
+    List(TokensArgs),
     /// Revoke a token
     Revoke {
         /// As `quorate token list` shows it
         id: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct TokensArgs {
+    /// Only tokens for this node, or used by it; * stands for any characters
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<String>,
+    /// Only tokens in this state
+    #[arg(long, value_parser = ["live", "used", "expired", "revoked"])]
+    pub state: Option<String>,
+    #[command(flatten)]
+    pub limit: LimitArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }
 
 #[derive(Debug, Args)]

@@ -1,9 +1,10 @@
 //! `quorate check`: a line for every check, by category, with cause and next step for what is wrong.
 
-use super::Show;
+use super::{FEW, Show};
 use crate::cli::failure::problem_lines;
 use crate::cli::text::{Look, Tone, clean};
 use quorate_proto::v1::{CheckLine, CheckResponse, Finding, Severity};
+use std::collections::BTreeSet;
 
 impl Show for CheckResponse {
     fn table(&self, look: &Look) -> String {
@@ -14,9 +15,8 @@ impl Show for CheckResponse {
         for category in categories(&self.lines) {
             out.push_str(&look.paint(Tone::Strong, clean(category)));
             out.push('\n');
-            for line in self.lines.iter().filter(|line| line.category == category) {
-                out.push_str(&one(line, look));
-            }
+            let lines = self.lines.iter().filter(|line| line.category == category);
+            out.push_str(&section(&lines.collect::<Vec<_>>(), look));
             out.push('\n');
         }
         out.push_str(&summary(&self.lines));
@@ -53,6 +53,21 @@ fn categories(lines: &[CheckLine]) -> Vec<&str> {
         }
     }
     found
+}
+
+/// On a screen, what thousands of nodes have passed would hide what one has not.
+fn section(lines: &[&CheckLine], look: &Look) -> String {
+    let nodes: BTreeSet<&str> = lines.iter().map(|line| line.node.as_str()).collect();
+    let short = nodes.len() > FEW && look.is_screen() && !look.wide;
+    let shown = lines
+        .iter()
+        .filter(|it| !short || severity(it) != Severity::Ok);
+    let mut shown: Vec<String> = shown.map(|line| one(line, look)).collect();
+    let (mark, passed) = (look.paint(Tone::Good, "✓"), lines.len() - shown.len());
+    if passed > 0 {
+        shown.push(format!("  {mark} {passed} passed: -o wide shows each\n"));
+    }
+    shown.concat()
 }
 
 fn one(line: &CheckLine, look: &Look) -> String {
@@ -95,4 +110,40 @@ fn summary(lines: &[CheckLine]) -> String {
         super::count(lines.len(), "check", "checks"),
         parts.join(", ")
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_many_nodes_a_screen_shows_what_is_wrong() {
+        let line = |number| CheckLine {
+            category: "node".into(),
+            node: format!("w{number}"),
+            finding: Some(Finding {
+                name: "Agent".into(),
+                severity: if number == 7 {
+                    Severity::Fatal
+                } else {
+                    Severity::Ok
+                }
+                .into(),
+                problem: None,
+            }),
+        };
+        let answer = CheckResponse {
+            lines: (0..100).map(line).collect(),
+        };
+        let shown = |wide| {
+            answer.table(&Look {
+                color: false,
+                width: Some(80),
+                wide,
+                now_ms: 0,
+            })
+        };
+        assert!(shown(false).starts_with("node\n  × w7  Agent\n  ✓ 99 passed"));
+        assert!(shown(true).contains("✓ w99  Agent"));
+    }
 }

@@ -317,6 +317,8 @@ fn poisoned<T: Serialize + DeserializeOwned>(message: &T, text: &str) -> T {
 fn nothing_in_an_answer_acts_on_the_terminal() {
     const HOSTILE: &str = "a\x1b[2J\x07\r\u{9b}1m\u{202e}b";
     let tokens = ListTokensResponse {
+        next_page_token: String::new(),
+        chosen: true,
         tokens: vec![TokenInfo::default()],
     };
     let certificates = ListCertificatesResponse {

@@ -1,11 +1,11 @@
 //! `quorate token`.
 
 use super::Session;
-use crate::cli::args::TokenCommand;
+use crate::cli::args::{TokenCommand, TokensArgs};
 use crate::cli::connect::{SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::output::show;
+use crate::cli::pages;
 use crate::cli::text::clean;
 use crate::cli::text::units::{duration, ms, rfc3339};
 use quorate_proto::v1::{CreateTokenRequest, ListTokensRequest, RevokeTokenRequest};
@@ -14,12 +14,7 @@ use std::time::Duration;
 pub async fn run(session: &Session<'_>, command: TokenCommand) -> Outcome<Exit> {
     match command {
         TokenCommand::Create { node, ttl } => create(session, node, ttl).await,
-        TokenCommand::List(output) => {
-            let (context, mut client) = session.open().await?;
-            let answer = call(&context, SHORT, client.list_tokens(ListTokensRequest {})).await?;
-            show(session.console, output.output, &answer)?;
-            Ok(Exit::Ok)
-        }
+        TokenCommand::List(args) => list(session, args).await,
         TokenCommand::Revoke { id } => {
             let (context, mut client) = session.open().await?;
             let request = RevokeTokenRequest { id: id.clone() };
@@ -30,6 +25,24 @@ pub async fn run(session: &Session<'_>, command: TokenCommand) -> Outcome<Exit> 
             Ok(Exit::Ok)
         }
     }
+}
+
+async fn list(session: &Session<'_>, args: TokensArgs) -> Outcome<Exit> {
+    let (context, client) = session.open().await?;
+    let ask = async |page_size, page_token| {
+        let request = ListTokensRequest {
+            state: args.state.clone().unwrap_or_default(),
+            node: args.node.clone().unwrap_or_default(),
+            page_size,
+            page_token,
+        };
+        client.clone().list_tokens(request).await
+    };
+    let limit = args.limit.limit;
+    let some = limit.is_some() || args.state.is_some() || args.node.is_some();
+    let answer = pages::all(&context, limit, some, ask).await?;
+    pages::show(session.console, args.output.output, some, &answer)?;
+    Ok(Exit::Ok)
 }
 
 async fn create(session: &Session<'_>, node: Option<String>, ttl: Duration) -> Outcome<Exit> {

@@ -289,3 +289,37 @@ async fn lists_come_in_pages_and_by_what_is_asked() {
     serials.dedup();
     assert_eq!(serials.len(), 5, "each once");
 }
+
+#[tokio::test]
+async fn tokens_come_in_pages_and_by_what_is_asked() {
+    let bench = Bench::new().await;
+    bench.node("w1").await;
+    for name in ["w2", "cp1"] {
+        bench.token(name).await;
+    }
+    let mut admin = bench.operator(&bench.admin).await;
+    for (node, state, expected) in [
+        ("", "", "cp1 w1 w2"),
+        ("w*", "", "w1 w2"),
+        ("", "live", "cp1 w2"),
+    ] {
+        let mut request = quorate_proto::v1::ListTokensRequest {
+            node: node.into(),
+            state: state.into(),
+            page_size: 1,
+            page_token: String::new(),
+        };
+        let mut found = Vec::new();
+        for _ in expected.split(' ') {
+            let page = admin
+                .list_tokens(request.clone())
+                .await
+                .unwrap()
+                .into_inner();
+            found.extend(page.tokens.into_iter().map(|it| it.node + &it.used_by));
+            request.page_token = page.next_page_token;
+        }
+        found.sort();
+        assert_eq!((&*found.join(" "), &*request.page_token), (expected, ""));
+    }
+}

@@ -4,14 +4,12 @@ use crate::server::Parts;
 use quorate_proto::v1::*;
 
 const DEFAULT_LINES: u32 = 100;
-/// Fits into one message.
-const MAX_LINES: u32 = 5000;
 
-/// Newest first.
+/// Newest first. All that are kept are a few megabytes.
 pub fn list(parts: &Parts, request: &ListAuditRequest) -> Result<ListAuditResponse, Problem> {
     let limit = match request.limit {
         0 => DEFAULT_LINES,
-        limit => limit.min(MAX_LINES),
+        limit => limit,
     };
     let lines = parts.store.audit(limit as usize)?;
     let entries = lines.into_iter().map(|(sequence, line)| AuditEntry {

@@ -1,6 +1,7 @@
 //! Join tokens.
 
 use crate::clock;
+use crate::pages;
 use crate::server::Parts;
 use quorate_proto::v1::*;
 use std::time::Duration;
@@ -25,7 +26,7 @@ pub async fn create(
     })
 }
 
-pub fn list(parts: &Parts) -> Result<ListTokensResponse, Problem> {
+pub fn list(parts: &Parts, request: &ListTokensRequest) -> Result<ListTokensResponse, Problem> {
     let now = clock::unix();
     let tokens = parts
         .authority
@@ -39,8 +40,18 @@ pub fn list(parts: &Parts) -> Result<ListTokensResponse, Problem> {
             created_unix: token.created_unix,
             expires_unix: token.expires_unix,
         });
+    let mut wanted = tokens.filter(|it| {
+        it.id > request.page_token
+            && (request.state.is_empty() || request.state == it.state)
+            && (pages::fits(&request.node, &it.node) || pages::fits(&request.node, &it.used_by))
+    });
+    let size = pages::size(request.page_size, pages::TOKENS);
+    let tokens: Vec<TokenInfo> = wanted.by_ref().take(size).collect();
+    let last = wanted.next().and(tokens.last());
     Ok(ListTokensResponse {
-        tokens: tokens.collect(),
+        next_page_token: last.map(|it| it.id.clone()).unwrap_or_default(),
+        chosen: true,
+        tokens,
     })
 }
 

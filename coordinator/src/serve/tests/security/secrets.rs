@@ -129,7 +129,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         .unwrap()
         .into_inner();
     let tokens = admin
-        .list_tokens(ListTokensRequest {})
+        .list_tokens(ListTokensRequest::default())
         .await
         .unwrap()
         .into_inner();
