@@ -3,6 +3,7 @@
 use super::collect::collect;
 use super::health::Health;
 use crate::server::Parts;
+use crate::sessions::SUPERSEDED;
 use http::header::{ALLOW, CONTENT_TYPE as TYPE};
 use http::{Method, Request, Response, StatusCode};
 use hyper::server::conn::http1;
@@ -100,6 +101,9 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
         },
         // Whoever starts it anew when this fails does not do so over a full disk.
         "/livez" => plain(StatusCode::OK, "ok\n"),
+        "/healthz" if served.parts.tenure.newer().is_some() => {
+            plain(StatusCode::SERVICE_UNAVAILABLE, format!("{SUPERSEDED}\n"))
+        }
         "/healthz" => match served.health.look().await {
             Ok(()) => plain(StatusCode::OK, "ok\n"),
             Err(why) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),

@@ -187,6 +187,20 @@ async fn health_is_that_of_the_store() {
 }
 
 #[tokio::test]
+async fn a_superseded_coordinator_is_not_healthy() {
+    let old = Bench::new().await;
+    let (new, _) = Bench::restored(&old.backup().await).await;
+    let newer = &new.daemon.parts.tenure;
+    old.daemon
+        .parts
+        .tenure
+        .heard("n1", newer.epoch(), &newer.proof())
+        .await;
+    let answer = get(&old, "/healthz").await;
+    assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
+}
+
+#[tokio::test]
 async fn nothing_else_is_served() {
     let bench = Bench::new().await;
     for (request, want) in [
