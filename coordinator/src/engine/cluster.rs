@@ -191,6 +191,9 @@ impl ClusterLoop {
             }
             METERS.round(begun.elapsed());
             self.shared.moves.moved(&self.cluster);
+            if self.shared.retire(&self.cluster) {
+                return;
+            }
             let now = Instant::now();
             let rest = Rest {
                 results: now + self.thought * PAUSE_FOR_RESULTS,

@@ -40,6 +40,8 @@ pub fn observe(
     nodes: &mut BTreeMap<NodeName, NodeFacts>,
     witnesses: &mut Witnesses,
 ) {
+    witnesses.leases.retain(|name, _| nodes.contains_key(name));
+    witnesses.peers.retain(|name, _| nodes.contains_key(name));
     let off = !dead::acts(sources.intent) && sources.record.out_of_service.is_empty();
     // A start ends only once nodes are seen to be ready, whatever is done about dead ones.
     let off = off && sources.record.shutdown.is_none();

@@ -83,6 +83,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
             tracker.observe_etcd(&node.name, there.as_ref(), Time(ended.at_ms), sources.now);
         nodes.insert(node.name.clone(), known);
     }
+    tracker.keep_nodes(|name| nodes.contains_key(name));
     let dialers = super::endpoint::observe::dialers(sources);
     tracker.observe_dialers(&dialers, sources.now);
     let dialers = dialers.by;

@@ -235,6 +235,18 @@ impl Shared {
         lock(&self.loops).insert(cluster.to_owned(), inbox);
     }
 
+    /// Whether the cluster was forgotten, and so its loop is to end. Under the lock: whoever makes another of that name writes it
+    /// first and then looks for a loop, so either this one stays or they find none.
+    pub fn retire(&self, cluster: &str) -> bool {
+        let mut loops = lock(&self.loops);
+        let gone = self.store.revision_of(&Key::cluster(cluster)).is_none();
+        if gone {
+            loops.remove(cluster);
+            self.moves.forget(cluster);
+        }
+        gone
+    }
+
     pub fn has_loop(&self, cluster: &str) -> bool {
         lock(&self.loops).contains_key(cluster)
     }

@@ -76,6 +76,10 @@ impl Failures {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub fn forget(&self, cluster: &str) {
+        self.lock().retain(|(of, _), _| of != cluster);
+    }
+
     /// Of a node's last try.
     fn note(&self, cluster: &str, node: &str, result: &Result<SnapshotInfo, Problem>) {
         let key = (cluster.to_owned(), node.to_owned());

@@ -32,6 +32,11 @@ impl Sayings {
         all.get(cluster).cloned()
     }
 
+    pub fn forget(&self, cluster: &str) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.remove(cluster);
+    }
+
     fn keep(&self, cluster: &str, answer: Answer) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.insert(cluster.to_owned(), answer);

@@ -142,6 +142,11 @@ impl Tracker {
         since.map(|since| since.max(ended))
     }
 
+    /// Of nodes that have left nothing is kept.
+    pub fn keep_nodes(&mut self, stays: impl Fn(&NodeName) -> bool) {
+        self.down.retain(|name, _| stays(name));
+    }
+
     /// A connection that came and went between two observations shows in the load balancers' count of them.
     pub fn observe_dialers(&mut self, dialers: &Dialers, now: Time) {
         let more = self.dialed.replace(dialers.so_far) != Some(dialers.so_far);

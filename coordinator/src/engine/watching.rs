@@ -66,6 +66,10 @@ impl Moves {
         self.any.send_replace(());
     }
 
+    pub fn forget(&self, cluster: &str) {
+        self.lock().remove(cluster);
+    }
+
     pub fn watchers(&self) -> usize {
         WATCHERS - self.places.available_permits()
     }
@@ -89,6 +93,9 @@ impl Moves {
         let mut rest = status::one(shared, &wish.record, &wish.intent)?;
         let nodes = std::mem::take(&mut rest.nodes);
         let look = Arc::new(Look { rest, nodes });
+        if !looks.contains_key(cluster) {
+            looks.retain(|_, (_, held)| held.strong_count() > 0);
+        }
         looks.insert(cluster.to_owned(), (count, Arc::downgrade(&look)));
         Ok(Some(look))
     }

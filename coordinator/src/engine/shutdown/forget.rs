@@ -178,6 +178,8 @@ impl ClusterLoop {
         }
         // Another one of this name may begin at any time.
         self.shared.since.forget(&self.cluster);
+        self.shared.storage.forget(&self.cluster);
+        self.shared.snapshots.forget(&self.cluster);
         *self = ClusterLoop::new(&self.shared, &self.cluster, self.inbox.clone());
         Ok(true)
     }
