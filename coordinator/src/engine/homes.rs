@@ -2,7 +2,8 @@
 
 use super::records::ClusterRecord;
 use super::status::roles;
-use crate::store::{Key, Kind, Prefix, Revision, Store};
+use super::wishes::Wishes;
+use crate::store::{Kind, Prefix, Revision, Store};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    pub fn look(&mut self, store: &Store) -> &Arc<Homes> {
+    pub fn look(&mut self, store: &Store, wishes: &Wishes) -> &Arc<Homes> {
         // Asked for first: what is written after it is looked at again.
         let changes = store.changes(Kind::Cluster);
         if self.changes != Some(changes) {
@@ -42,7 +43,7 @@ impl Directory {
             }
             for name in newest.into_keys() {
                 if !self.clusters.contains_key(&name) {
-                    self.learn(store, name);
+                    self.learn(store, wishes, name);
                 }
             }
             self.changes = Some(changes);
@@ -63,14 +64,14 @@ impl Directory {
     }
 
     /// One that cannot be read, or was deleted just now, is tried again after the next write.
-    fn learn(&mut self, store: &Store, name: String) {
-        let Ok(Some(entry)) = store.entry::<ClusterRecord>(&Key::cluster(&name)) else {
+    fn learn(&mut self, store: &Store, wishes: &Wishes, name: String) {
+        let Ok(Some(wish)) = wishes.get(store, &name) else {
             return;
         };
-        let nodes = of(&entry.value);
+        let nodes = of(&wish.record);
         let names = nodes.keys().cloned().collect();
         Arc::make_mut(&mut self.homes).extend(nodes);
-        self.clusters.insert(name, (entry.revision, names));
+        self.clusters.insert(name, (wish.stored, names));
     }
 }
 
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
     use crate::engine::tests::{apply, start};
     use crate::engine::world::World;
-    use crate::store::Transaction;
+    use crate::store::{Key, Transaction};
 
     #[tokio::test(start_paused = true)]
     async fn whoever_moves_is_found_and_other_clusters_are_not_read_for_that() {
@@ -126,7 +127,7 @@ mod tests {
             store.commit(put).await.expect("written");
         }
         let mut directory = Directory::default();
-        let before = Arc::clone(directory.look(&store));
+        let before = Arc::clone(directory.look(&store, &Wishes::default()));
         // To a cluster that comes before the one that it leaves, and to one that comes after it.
         for (from, to) in [
             (with("b", &[]), with("a", &["x", "y", "z"])),
@@ -134,13 +135,13 @@ mod tests {
         ] {
             store.commit(from).await.expect("written");
             store.commit(to).await.expect("written");
-            directory.look(&store);
+            directory.look(&store, &Wishes::default());
         }
         let gone = Transaction::new().delete(Key::cluster("d"));
         store.commit(with("d", &["w"])).await.expect("written");
-        assert!(directory.look(&store).contains_key("w"));
+        assert!(directory.look(&store, &Wishes::default()).contains_key("w"));
         store.commit(gone).await.expect("deleted");
-        let now = directory.look(&store);
+        let now = directory.look(&store, &Wishes::default());
         let places = now.iter().map(|(node, home)| (&**node, &*home.cluster));
         let places: Vec<(&str, &str)> = places.collect();
         assert_eq!(places, [("n1", "c"), ("x", "b"), ("y", "a"), ("z", "a")]);

@@ -56,7 +56,10 @@ pub async fn begin(
         .put(key, &record)
         .put(Key::operation(&operation.id), &operation)
         .audit(asked.caller, asked.kind, detail);
-    shared.store.commit(transaction).await.map_err(stored)?;
+    // Also here, as an operation may end by being superseded.
+    let transaction = super::results::forget_old(&shared.store, transaction)?;
+    let revision = shared.store.commit(transaction).await.map_err(stored)?;
+    let record = shared.wishes.know(record, revision).record;
     if let Some(older) = older {
         shared.watched.end(&older.id);
     }

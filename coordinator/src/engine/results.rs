@@ -217,7 +217,7 @@ impl ClusterLoop {
 }
 
 /// Adds to a transaction what removes the oldest of the operations that have ended, once there are more than are kept.
-fn forget_old(store: &Store, transaction: Transaction) -> Result<Transaction, Problem> {
+pub(super) fn forget_old(store: &Store, transaction: Transaction) -> Result<Transaction, Problem> {
     let all = Prefix::all(Kind::Operation);
     if store.revisions(&all).len() < FINISHED_OPERATIONS_KEPT + FORGOTTEN_TOGETHER {
         return Ok(transaction);

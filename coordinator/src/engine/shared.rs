@@ -60,7 +60,7 @@ pub struct Shared {
     pub moves: Moves,
     asks: Mutex<BTreeMap<String, Ask>>,
     homes: Mutex<Directory>,
-    wishes: Wishes,
+    pub(super) wishes: Wishes,
     pub(super) statuses: Lately,
     pub since: Since,
     pub storage: Sayings,
@@ -272,13 +272,13 @@ impl Shared {
     /// The cluster that this node is part of. Asked for every event of every agent.
     pub fn cluster_of(&self, node: &str) -> Option<String> {
         let mut directory = lock(&self.homes);
-        let home = directory.look(&self.store).get(node);
+        let home = directory.look(&self.store, &self.wishes).get(node);
         home.map(|home| home.cluster.clone())
     }
 
     /// Where each node is that is part of a cluster.
     pub fn homes(&self) -> Arc<Homes> {
-        Arc::clone(lock(&self.homes).look(&self.store))
+        Arc::clone(lock(&self.homes).look(&self.store, &self.wishes))
     }
 
     // ---- orders

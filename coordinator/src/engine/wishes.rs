@@ -35,13 +35,18 @@ impl Wishes {
             self.lock().remove(cluster);
             return Ok(None);
         };
+        Ok(Some(self.know(entry.value, entry.revision)))
+    }
+
+    /// What was just written need not be decoded.
+    pub fn know(&self, record: ClusterRecord, stored: Revision) -> Wish {
         let wish = Wish {
-            stored: entry.revision,
-            intent: Arc::new(wants::intent(&entry.value)),
-            record: Arc::new(entry.value),
+            stored,
+            intent: Arc::new(wants::intent(&record)),
+            record: Arc::new(record),
         };
-        self.lock().insert(cluster.to_owned(), wish.clone());
-        Ok(Some(wish))
+        self.lock().insert(wish.record.name.clone(), wish.clone());
+        wish
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Wish>> {
