@@ -84,6 +84,9 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
 impl Daemon {
     pub async fn start(config: &Config) -> Result<Self, Problem> {
         let state = &config.state_dir;
+        // First, so that agents wait for the store instead of being refused and backing off. That it is locked says more than that the
+        // port is taken, so an error here is told later.
+        let session_listener = listen(config.listen);
         let store = Arc::new(Store::open(&state.join("store"))?);
         let names = server_names(&config.hosts()?, &hostname())?;
         let authority = Arc::new(Authority::open(state, names, Arc::clone(&store))?);
@@ -95,7 +98,7 @@ impl Daemon {
         let sessions = Arc::new(sessions);
         let artifacts = Artifacts::open(state.join("artifacts"), Arc::clone(&store))?;
         let artifacts = Arc::new(artifacts);
-        let session_listener = listen(config.listen)?;
+        let session_listener = session_listener?;
         let enroll_listener = listen(config.enroll_listen()?)?;
         let metrics = config.metrics.and_then(|at| metrics_listener(at, &store));
         let engine = Engine::start(

@@ -35,6 +35,10 @@ impl Backoff {
         if ended.lasted.is_some_and(|lasted| lasted >= HEALTHY) {
             self.attempt = 0;
         }
+        // Or who was turned away twice would come after all who were not, when the coordinator has long been idle.
+        if ended.within.is_some() && !ended.sent_away {
+            self.attempt = 0;
+        }
         if ended.sent_away {
             self.attempt = self.attempt.max(1);
         }
@@ -118,8 +122,8 @@ mod tests {
         waits(&mut tired, 7, 1.0);
         assert_eq!(
             tired.next(within(8), 1.0),
-            MS(10_000),
-            "its own wait is longer"
+            MS(8_000),
+            "no later than others"
         );
     }
 

@@ -1,7 +1,7 @@
 //! A connection after its handshake, and who is on the other side.
 
-use super::gate::Pass;
-use quorate_pki::{Identity, inspect_der};
+use super::gate::{Gate, Pass};
+use quorate_pki::{Identity, Role, inspect_der};
 use quorate_proto::v1::Problem;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -47,7 +47,8 @@ pub struct Connection {
     /// Boxed: it is over a kilobyte, and a task has room for it in each of its states.
     pub stream: Box<TlsStream<TcpStream>>,
     pub peer: Peer,
-    pub pass: Pass<IpAddr>,
+    /// Of its source, and of its node if it is an agent's.
+    pub pass: (Pass<IpAddr>, Option<Pass<String>>),
 }
 
 impl Connection {
@@ -55,8 +56,20 @@ impl Connection {
         stream: TlsStream<TcpStream>,
         address: SocketAddr,
         pass: Pass<IpAddr>,
+        nodes: &Gate<String>,
     ) -> Result<Self, Problem> {
         let caller = Caller::of(&stream)?;
+        let agent = caller.as_ref().filter(|it| it.identity.role == Role::Agent);
+        let own = agent.map(|it| {
+            let problem = || {
+                Problem::new(
+                    "exhausted-connections",
+                    format!("{} has too many", it.identity),
+                )
+            };
+            nodes.enter(it.identity.id.clone()).ok_or_else(problem)
+        });
+        let pass = (pass, own.transpose()?);
         Ok(Connection {
             stream: Box::new(stream),
             peer: Peer { address, caller },

@@ -63,6 +63,13 @@ impl Limits {
     };
 }
 
+/// Connections by who has shaken hands, so that no agent takes all: it has one for its session, one for each download and transfer, and
+/// for half a minute those of before a crash.
+pub const OF_A_NODE: Bound = Bound {
+    total: usize::MAX,
+    each: 32,
+};
+
 /// Who is counted: a source, or a node by its id.
 pub trait Who: Clone + Eq + Hash {}
 impl<T: Clone + Eq + Hash> Who for T {}

@@ -5,7 +5,7 @@
 //! others are told to come later, before any arithmetic. Operators have turns and places of their own.
 
 use super::connection::Connection;
-use super::gate::{Gate, Limits, Pass};
+use super::gate::{Gate, Limits, OF_A_NODE, Pass};
 use super::turns::Turns;
 use crate::authority::source;
 use crate::meters::{self, METERS};
@@ -65,6 +65,8 @@ pub fn accept(
         let open = Gate::new(limits.connections);
         let door = Arc::new(Door::new(limits, config));
         loop {
+            // Thousands may be waiting, and each becomes a task that would be before the next order.
+            tokio::task::yield_now().await;
             let accepted = tokio::select! {
                 () = shutdown.cancelled() => return,
                 accepted = listener.accept() => accepted,
@@ -93,7 +95,8 @@ pub fn accept(
                 // Boxed, so that the task is small while it waits for the connection to be taken.
                 let shaken = Box::pin(door.shake_hands(stream, address, silent)).await;
                 drop(underway);
-                let connection = shaken.and_then(|stream| connection(stream, address, pass));
+                let connection =
+                    shaken.and_then(|stream| connection(stream, address, pass, &door.nodes));
                 if let Some(connection) = connection {
                     // Fails when the server has stopped.
                     let _ = ready.send(connection).await;
@@ -109,6 +112,7 @@ struct Door<C> {
     config: C,
     agents: Lane,
     operators: Lane,
+    nodes: Gate<String>,
 }
 
 struct Lane {
@@ -121,9 +125,11 @@ impl<C: Fn() -> Arc<ServerConfig>> Door<C> {
         let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Door {
             config,
+            nodes: Gate::new(OF_A_NODE),
             agents: Lane {
                 waiting: Gate::new(limits.waiting),
-                turns: Turns::new(processors),
+                // Each kind of step has as many.
+                turns: Turns::new(processors.div_ceil(2)),
             },
             operators: Lane {
                 waiting: Gate::new(limits.operators),
@@ -193,11 +199,12 @@ fn connection(
     stream: TlsStream<TcpStream>,
     address: SocketAddr,
     pass: Pass<IpAddr>,
+    nodes: &Gate<String>,
 ) -> Option<Connection> {
-    match Connection::new(stream, address, pass) {
+    match Connection::new(stream, address, pass, nodes) {
         Ok(connection) => Some(connection),
         Err(problem) => {
-            tracing::info!(%address, %problem, "a certificate without an identity");
+            tracing::info!(%address, %problem, "closed a connection after its handshake");
             None
         }
     }

@@ -1,7 +1,7 @@
 //! All at once: who is let in, who is told to come later, and that nobody else waits for them.
 
 use super::super::bench::*;
-use crate::server::gate::{Bound, Limits};
+use crate::server::gate::{Bound, Limits, OF_A_NODE};
 use crate::server::{bind, listener};
 use quorate_pki::{OPERATOR, TlsMaterial, client_config};
 use rustls::{AlertDescription, ClientConfig, ClientConnection, Error as TlsError};
@@ -146,6 +146,28 @@ async fn agents_that_find_no_place_are_told_so_and_operators_have_their_own() {
     assert_eq!(come(door.address, &bench.admin).await, Err(busy));
     held.pop();
     until(async || come(door.address, &node.material).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn one_agent_cannot_take_all_connections() {
+    let bench = Bench::new().await;
+    let (greedy, other) = (bench.node("n1").await, bench.node("n2").await);
+    let door = door(&bench, Limits::MUTUAL);
+    for _ in 0..OF_A_NODE.each {
+        come(door.address, &greedy.material).await.unwrap();
+    }
+    until(async || *door.inside.borrow() == OF_A_NODE.each).await;
+    let connector = TlsConnector::from(Arc::new(client_config(&greedy.material).unwrap()));
+    let stream = TcpStream::connect(door.address).await.unwrap();
+    let mut stream = connector.connect(name(), stream).await.unwrap();
+    assert!(
+        timeout(LIMIT, stream.read_u8())
+            .await
+            .expect("closed")
+            .is_err()
+    );
+    come(door.address, &other.material).await.unwrap();
+    until(async || *door.inside.borrow() == OF_A_NODE.each + 1).await;
 }
 
 /// What an agent's certificate says is nothing that others could wait behind.
