@@ -26,6 +26,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         // BTreeMap keeps encodings, and so digests, the same from run to run.
         .btree_map(".")
+        // Queues have room for dozens of messages, each as large as the largest kind.
+        .boxed(".quorate.v1.AgentMessage.message.report")
+        .boxed(".quorate.v1.AgentMessage.message.done")
+        .boxed(".quorate.v1.CoordinatorMessage.message.delivery")
         .codec_path("crate::codec::Lean")
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         // Orders and marks that are written down outlive the release that wrote them: it did not know the newest fields.

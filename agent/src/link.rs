@@ -11,6 +11,7 @@ mod greeting;
 pub mod outbox;
 pub mod session;
 mod telling;
+mod unchanged;
 
 use crate::identity::merge_endpoints;
 use backoff::{Backoff, Ended};

@@ -200,10 +200,10 @@ impl Session {
     }
 
     pub async fn deliver(&self, order: &Order, sealed: &[u8]) {
-        self.send(ToAgent::Delivery(Delivery {
+        self.send(ToAgent::Delivery(Box::new(Delivery {
             order: Some(order.clone()),
             sealed: sealed.to_vec(),
-        }))
+        })))
         .await;
     }
 
@@ -214,7 +214,7 @@ impl Session {
             sealed: Vec::new(),
         };
         let message = CoordinatorMessage {
-            message: Some(ToAgent::Delivery(delivery)),
+            message: Some(ToAgent::Delivery(Box::new(delivery))),
         };
         let _ = self.to_agent.send(Ok(message)).await;
     }
@@ -247,7 +247,7 @@ impl Session {
 
     pub async fn done(&mut self) -> OrderDone {
         self.next(|message| match message {
-            FromAgent::Done(done) => Some(done),
+            FromAgent::Done(done) => Some(*done),
             FromAgent::Hello(_)
             | FromAgent::Report(_)
             | FromAgent::Heartbeat(_)

@@ -4,15 +4,21 @@
 mod event;
 mod lines;
 mod news;
+mod quota;
 mod view;
 
 pub use event::{Event, Node, Sealed};
+pub use quota::Share;
 pub use view::NodeView;
 
 use lines::Heard;
+use prost::Message as _;
+use quorate_proto::limits::REPORT_AT_REST_MS;
 use quorate_proto::v1::{
-    CoordinatorMessage, Goodbye, Hello, NodeReport, OrderProgress, coordinator_message,
+    CoordinatorMessage, Goodbye, Hello, NodeReport, OrderDone, OrderProgress, Pace,
+    coordinator_message,
 };
+use quota::Quota;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,6 +26,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use zeroize::Zeroizing;
 
 /// Messages that wait for one agent. An agent runs a few orders at a time, so more means that it does not read.
 const OUTBOX: usize = 64;
@@ -27,6 +34,8 @@ const OUTBOX: usize = 64;
 const RETURN_PER_MS: u32 = 2;
 /// Events that wait for the engine. Beyond it sessions wait, and so do their agents.
 const EVENTS: usize = 4096;
+/// Of a line of progress with its order's id. Agents cut their lines far below it.
+const PROGRESS_BYTES: usize = 8 * 1024;
 
 pub struct Sessions {
     nodes: Mutex<HashMap<String, Slot>>,
@@ -46,6 +55,7 @@ struct Slot {
     view: NodeView,
     live: Option<Live>,
     heard: Heard,
+    quota: Quota,
 }
 
 struct Live {
@@ -63,6 +73,7 @@ pub struct Session {
     /// Cancelled once a newer session or a revocation has ended this one.
     pub ended: CancellationToken,
     number: u64,
+    quota: Quota,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -94,7 +105,9 @@ impl Sessions {
         peer: SocketAddr,
         outbox: OutboxSender,
     ) -> Session {
+        let quota = self.lock().get(&node.name).map(|slot| slot.quota.clone());
         let session = Session {
+            quota: quota.unwrap_or_default(),
             node: node.clone(),
             ended: CancellationToken::new(),
             number: self.next.fetch_add(1, Ordering::Relaxed),
@@ -115,6 +128,7 @@ impl Sessions {
                 live: Some(live),
                 // Of orders that go on across sessions.
                 heard: heard.unwrap_or_default(),
+                quota: session.quota.clone(),
             };
             nodes.insert(node.name.clone(), slot);
             older.flatten()
@@ -122,7 +136,7 @@ impl Sessions {
         if let Some(older) = older {
             older.ended.cancel();
         }
-        self.tell(Event::Connected { node, hello }).await;
+        self.tell(Event::Connected { node }).await;
         session
     }
 
@@ -162,6 +176,9 @@ impl Sessions {
 
     /// Passes a line on, unless it was; it may be lost when the engine is behind.
     pub fn progress(&self, session: &Session, progress: OrderProgress) {
+        if progress.encoded_len() > PROGRESS_BYTES {
+            return;
+        }
         let new = self.with_current(session, |slot| slot.heard.is_new(&progress));
         if new == Some(true) {
             let node = session.node.clone();
@@ -169,13 +186,31 @@ impl Sessions {
         }
     }
 
-    /// Its lines are not told again.
-    pub fn ended(&self, session: &Session, order: &str) {
-        self.with_current(session, |slot| slot.heard.forget(order));
+    /// Passes a result on, unless too many of this node wait: its agent tells again what is not acknowledged, and a secret is
+    /// asked for again. To wait for room would keep its heartbeats from being heard.
+    pub async fn done(&self, session: &Session, done: Box<OrderDone>) {
+        let (node, bytes) = (session.node.clone(), done.encoded_len());
+        let sealed = Sealed(Zeroizing::new(done.sealed));
+        let Some(result) = done.result.map(Box::new) else {
+            return tracing::warn!(node = node.name, "a result without content");
+        };
+        self.with_current(session, |slot| slot.heard.forget(&result.id));
+        let Some(share) = session.quota.take(bytes) else {
+            return tracing::debug!(node = node.name, "a result has to be told again");
+        };
+        let event = Event::Done {
+            node,
+            result,
+            sealed,
+            report: done.report,
+            at: Instant::now(),
+            share,
+        };
+        self.tell(event).await;
     }
 
     /// For events that must arrive; waits while the engine is behind.
-    pub async fn tell(&self, event: Event) {
+    async fn tell(&self, event: Event) {
         // Without an engine (it has ended first) nobody is left to tell.
         let _ = self.events.send(event).await;
     }
@@ -186,6 +221,13 @@ impl Sessions {
         let live = nodes.get_mut(name).and_then(|slot| slot.live.as_mut());
         let live = live.ok_or(SendError::NotConnected)?;
         let duty = match &message.message {
+            // Every session begins so, and each of thousands would answer it with a report.
+            Some(coordinator_message::Message::Pace(pace))
+                if live.duty.is_none() && *pace == at_rest() =>
+            {
+                live.duty = Some(false);
+                return Ok(());
+            }
             Some(coordinator_message::Message::Pace(pace)) => {
                 Some(pace.isolation.is_some() || live.duty == Some(true))
             }
@@ -281,6 +323,14 @@ impl Sessions {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Slot>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The pace of an agent that was told none.
+pub fn at_rest() -> Pace {
+    Pace {
+        report_ms: REPORT_AT_REST_MS,
+        ..Pace::default()
     }
 }
 

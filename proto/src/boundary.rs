@@ -95,7 +95,7 @@ fn done() -> AgentMessage {
         ..OrderDone::default()
     };
     AgentMessage {
-        message: Some(agent_message::Message::Done(done)),
+        message: Some(agent_message::Message::Done(Box::new(done))),
     }
 }
 
@@ -105,7 +105,7 @@ fn delivery() -> CoordinatorMessage {
         sealed: SECRET.into(),
     };
     CoordinatorMessage {
-        message: Some(coordinator_message::Message::Delivery(delivery)),
+        message: Some(coordinator_message::Message::Delivery(Box::new(delivery))),
     }
 }
 

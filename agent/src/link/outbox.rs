@@ -32,7 +32,7 @@ impl Outbox {
     }
 
     pub fn done(&self, done: OrderDone) {
-        self.answer(Message::Done(done));
+        self.answer(Message::Done(Box::new(done)));
     }
 
     /// Kept while there is no session; the oldest lines give way, which their sequence numbers show.

@@ -2,6 +2,7 @@
 
 use super::failure::Failure;
 use super::greeting::{Greeted, greet};
+use super::unchanged::Unchanged;
 use super::{End, Handler, Link, LinkState, telling};
 use crate::host::boot_clock;
 use crate::journal::now_ms;
@@ -87,6 +88,7 @@ struct Session<'a, H: Handler> {
     /// When those were sent that have no answer yet.
     unheard: VecDeque<(u64, u64)>,
     reports: u64,
+    unchanged: Unchanged,
 }
 
 pub(super) async fn run<H: Handler>(
@@ -130,6 +132,7 @@ pub(super) async fn run<H: Handler>(
         HEARTBEAT_SECONDS,
         HEARTBEAT_RANGE,
     );
+    let unchanged = Unchanged::new(&welcome);
     *welcomed = Some((Instant::now(), welcome));
     let mut session = Session {
         link,
@@ -150,6 +153,7 @@ pub(super) async fn run<H: Handler>(
         heartbeats: 0,
         unheard: VecDeque::new(),
         reports: 0,
+        unchanged,
     };
     link.outbox.open();
     session.tell_unacknowledged();
@@ -242,8 +246,10 @@ impl<H: Handler> Session<'_, H> {
     fn observed(&mut self, report: Option<Box<NodeReport>>) {
         self.observing = None;
         self.anew = false;
-        self.ready
-            .extend(report.map(|report| Ours::Report(*report)));
+        if let Some(mut report) = report {
+            self.unchanged.leave_out(&mut report);
+            self.ready.push_back(Ours::Report(report));
+        }
         if let Some(anew) = self.observe_again.take() {
             self.observe(anew);
         }
@@ -251,7 +257,7 @@ impl<H: Handler> Session<'_, H> {
 
     fn receive(&mut self, message: CoordinatorMessage) -> Option<End> {
         match message.message {
-            Some(Theirs::Delivery(delivery)) => self.link.handler.deliver(delivery),
+            Some(Theirs::Delivery(delivery)) => self.link.handler.deliver(*delivery),
             Some(Theirs::Acknowledge(done)) => self.link.handler.acknowledge(&done.id),
             Some(Theirs::Pace(pace)) => {
                 let report_ms = bounded(pace.report_ms, REPORT_AT_REST_MS, REPORT_RANGE_MS);

@@ -101,6 +101,7 @@ impl Observer {
             load_balancer,
             endpoint: Some(endpoint),
             certificates,
+            same_certificates: false,
             isolation: isolation::view(paths),
             snapshots: shelf::list(paths, &known.cluster_id),
         }

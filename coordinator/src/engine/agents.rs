@@ -1,5 +1,6 @@
 //! What the engine needs of the agents' sessions. A trait, so that a simulation can stand in for the network.
 
+use crate::sessions::Share;
 use quorate_proto::v1::{CoordinatorMessage, NodeReport, OrderDone, OrderProgress, Problem};
 use std::sync::Arc;
 
@@ -49,5 +50,5 @@ pub enum AgentEvent {
     Same(String),
     Progress(String, OrderProgress),
     /// With the time when it came, in Unix milliseconds: compared with that of reports.
-    Done(String, Box<OrderDone>, u64),
+    Done(String, Box<OrderDone>, u64, Share),
 }

@@ -117,14 +117,10 @@ pub fn events(mut from: mpsc::Receiver<Event>) -> mpsc::Receiver<AgentEvent> {
     tokio::spawn(async move {
         while let Some(event) = from.recv().await {
             let event = match event {
-                Event::Connected { node, .. } => AgentEvent::Connected(node.name),
+                Event::Connected { node } => AgentEvent::Connected(node.name),
                 Event::Disconnected { node, .. } => AgentEvent::Disconnected(node.name),
                 Event::Report { node, news: true } => AgentEvent::Reported(node.name),
                 Event::Report { node, news: false } => AgentEvent::Same(node.name),
-                Event::Accepted { order, .. } => {
-                    METERS.order_accepted(&order);
-                    continue;
-                }
                 Event::Progress { node, progress } => AgentEvent::Progress(node.name, progress),
                 Event::Done {
                     node,
@@ -132,6 +128,7 @@ pub fn events(mut from: mpsc::Receiver<Event>) -> mpsc::Receiver<AgentEvent> {
                     sealed,
                     report,
                     at,
+                    share,
                 } => {
                     METERS.order_done(&result.id);
                     let done = OrderDone {
@@ -139,7 +136,7 @@ pub fn events(mut from: mpsc::Receiver<Event>) -> mpsc::Receiver<AgentEvent> {
                         sealed: sealed.0.to_vec(),
                         report,
                     };
-                    AgentEvent::Done(node.name, Box::new(done), after(at))
+                    AgentEvent::Done(node.name, Box::new(done), after(at), share)
                 }
             };
             if sender.send(event).await.is_err() {

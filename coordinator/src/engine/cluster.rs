@@ -12,6 +12,7 @@ use super::told::Told;
 use super::tracker::Tracker;
 use super::view::Reader;
 use crate::meters::METERS;
+use crate::sessions::Share;
 use quorate_planner::dead;
 use quorate_planner::facts::{Running, Trouble};
 use quorate_planner::intent::NodeName;
@@ -48,7 +49,7 @@ pub enum LoopEvent {
     Connected(String),
     Progress(String, OrderProgress),
     /// With the time when it came, in Unix milliseconds.
-    Done(String, Box<OrderDone>, u64),
+    Done(String, Box<OrderDone>, u64, Share),
     /// What steps need of other nodes came, or did not.
     SetUp(Vec<SetUp>),
 }
@@ -305,11 +306,12 @@ impl ClusterLoop {
                 let noted = self.note_answered(&progress).await;
                 noted.and(self.tell_progress(&node, progress))
             }
-            LoopEvent::Done(node, done, at_ms) => {
+            LoopEvent::Done(node, done, at_ms, share) => {
                 self.came.push(Came {
                     node,
                     done: *done,
                     at_ms,
+                    _share: share,
                 });
                 Ok(())
             }

@@ -5,6 +5,7 @@ use super::api::EngineApi;
 use super::tests::{apply, end, start};
 use super::world::World;
 use crate::fuzz;
+use crate::sessions::Share;
 use crate::store::Store;
 use proptest::test_runner::{TestCaseError, TestRunner};
 use prost::Message;
@@ -44,7 +45,12 @@ async fn only_the_node_that_was_asked_answers() {
     // Well before n1 can have answered.
     tokio::time::sleep(Duration::from_millis(50)).await;
     let events = world.state().events.clone().expect("the engine listens");
-    let forged = AgentEvent::Done("n2".to_owned(), forgery(&id), world.now_ms());
+    let forged = AgentEvent::Done(
+        "n2".to_owned(),
+        forgery(&id),
+        world.now_ms(),
+        Share::default(),
+    );
     events.send(forged).await.expect("the engine listens");
     let answer = asked.await.expect("no panic").expect("answered");
     let result = answer.result.expect("a result");
@@ -69,7 +75,8 @@ async fn results_of_other_nodes_orders_count_for_nothing() {
             for pending in shared.pending("c").expect("store") {
                 let other = if pending.on == "n1" { "n2" } else { "n1" };
                 let lie = forgery(&pending.order.id);
-                let event = AgentEvent::Done(other.to_owned(), lie, liar.now_ms());
+                let event =
+                    AgentEvent::Done(other.to_owned(), lie, liar.now_ms(), Share::default());
                 if events.send(event).await.is_err() || told == 1_000 {
                     return;
                 }

@@ -80,11 +80,7 @@ impl ClusterLoop {
             self.paced.remove(&name);
             // Another cluster that has it by now says by itself how often.
             if self.shared.cluster_of(&name).is_none() {
-                let rest = Pace {
-                    report_ms: REPORT_AT_REST_MS,
-                    ..Pace::default()
-                };
-                self.shared.pace(&name, rest);
+                self.shared.pace(&name, crate::sessions::at_rest());
             }
         }
     }

@@ -6,6 +6,9 @@ use super::shared::Shared;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
+/// Events that wait for one loop, beyond which those are dropped that may be.
+const DROPPABLE: usize = 4_096;
+
 pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
     while let Some(event) = events.recv().await {
         let (node, event) = match event {
@@ -15,7 +18,7 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
             AgentEvent::Progress(node, progress) => {
                 (node.clone(), LoopEvent::Progress(node, progress))
             }
-            AgentEvent::Done(node, done, at_ms) => {
+            AgentEvent::Done(node, done, at_ms, share) => {
                 let id = done
                     .result
                     .as_ref()
@@ -26,7 +29,10 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
                         shared.acknowledge(&node, &id);
                         continue;
                     }
-                    Some(done) => (node.clone(), LoopEvent::Done(node, Box::new(done), at_ms)),
+                    Some(done) => (
+                        node.clone(),
+                        LoopEvent::Done(node, Box::new(done), at_ms, share),
+                    ),
                 }
             }
         };
@@ -35,7 +41,7 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
             .and_then(|cluster| shared.inbox(&cluster))
         else {
             // A result that no loop waits for: the node left its cluster. It need not be kept.
-            if let LoopEvent::Done(node, done, _) = event {
+            if let LoopEvent::Done(node, done, ..) = event {
                 let id = done.result.map(|r| r.id).unwrap_or_default();
                 shared.acknowledge(&node, &id);
             }
@@ -43,10 +49,13 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
         };
         match event {
             LoopEvent::Wake | LoopEvent::Same | LoopEvent::Progress(..) => {
-                let _ = inbox.try_send(event);
+                // The rest is kept for what has to be waited for, which holds up all other clusters.
+                if inbox.max_capacity() - inbox.capacity() < DROPPABLE {
+                    let _ = inbox.try_send(event);
+                }
             }
             LoopEvent::Connected(_) | LoopEvent::Done(..) | LoopEvent::SetUp(..) => {
-                // The loop ends only with the process.
+                // Fails if the cluster was forgotten just now.
                 let _ = inbox.send(event).await;
             }
         }

@@ -7,6 +7,7 @@ use super::observe::Ended;
 use super::records::*;
 use super::shared::stored;
 use super::view::Durable;
+use crate::sessions::Share;
 use crate::store::{Key, Transaction};
 use quorate_planner::intent::NodeName;
 use quorate_planner::membership::is_membership;
@@ -28,6 +29,7 @@ pub(super) struct Came {
     pub done: OrderDone,
     /// Which may have waited here since.
     pub at_ms: u64,
+    pub _share: Share,
 }
 
 /// An order that is on record, and its result.

@@ -290,7 +290,7 @@ impl Shared {
             order: Some(order),
             sealed,
         };
-        let message = coordinator_message::Message::Delivery(delivery);
+        let message = coordinator_message::Message::Delivery(Box::new(delivery));
         let message = CoordinatorMessage {
             message: Some(message),
         };

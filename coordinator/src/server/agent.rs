@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::time::timeout;
 use tokio_stream::Stream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
@@ -80,7 +81,7 @@ impl Agent for AgentService {
             address,
             request.into_inner(),
             sender,
-            self.shutdown.clone(),
+            self.shutdown.child_token(),
         );
         tokio::spawn(serve);
         Ok(Response::new(SessionStream(outbox)))
@@ -105,7 +106,8 @@ impl Agent for AgentService {
     ) -> Result<Response<SendSnapshotResponse>, Status> {
         let (node, _) = self.node(&request).map_err(to_status)?;
         let mut parts = request.into_inner();
-        let first = parts.message().await?.and_then(|first| first.part);
+        let first = timeout(session::HELLO_TIMEOUT, parts.message()).await;
+        let first = first.unwrap_or(Ok(None))?.and_then(|first| first.part);
         let to = match first {
             Some(Part::Transfer(id)) => self.parts.transfers.take(&id, &node.name),
             Some(Part::Data(_)) | None => None,

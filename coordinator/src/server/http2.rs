@@ -46,6 +46,7 @@ pub async fn serve(
         .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
         .initial_stream_window_size(terms.window)
         .initial_connection_window_size(2 * terms.window)
+        .auto_date_header(false)
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(MAX_HEADER_BYTES);
     let tasks = TaskTracker::new();

@@ -1,6 +1,7 @@
 //! What sessions tell the engine.
 
-use quorate_proto::v1::{Hello, OrderProgress, OrderResult};
+use super::Share;
+use quorate_proto::v1::{OrderProgress, OrderResult};
 use std::fmt;
 use std::time::Instant;
 use zeroize::Zeroizing;
@@ -12,11 +13,10 @@ pub struct Node {
     pub name: String,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub enum Event {
     Connected {
         node: Node,
-        hello: Hello,
     },
     /// `clean`: the agent said goodbye. Anything else counts as lost.
     Disconnected {
@@ -28,10 +28,6 @@ pub enum Event {
         node: Node,
         /// Whether anything in it differs from the one before that decisions are made from.
         news: bool,
-    },
-    Accepted {
-        node: Node,
-        order: String,
     },
     Progress {
         node: Node,
@@ -46,6 +42,7 @@ pub enum Event {
         report: u64,
         /// When it came: compared with when reports came.
         at: Instant,
+        share: Share,
     },
 }
 

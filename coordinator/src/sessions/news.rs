@@ -3,7 +3,7 @@
 
 use quorate_proto::v1::{ClusterObjects, EndpointView, EtcdView, LoadBalancerView, NodeReport};
 
-/// Every field is named, so that a new one is thought of.
+/// Every field is named, so that a new one is thought of. `other` is the newer.
 pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
     let NodeReport {
         sequence: _,
@@ -16,6 +16,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         load_balancer,
         endpoint,
         certificates,
+        same_certificates: _,
         snapshots,
         isolation,
     } = one;
@@ -24,7 +25,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         && *kube == other.kube
         && both(load_balancer, &other.load_balancer, same_load_balancer)
         && both(endpoint, &other.endpoint, same_endpoint)
-        && *certificates == other.certificates
+        && (other.same_certificates || *certificates == other.certificates)
         && *snapshots == other.snapshots
         && *isolation == other.isolation
 }

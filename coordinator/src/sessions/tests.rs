@@ -227,3 +227,69 @@ async fn only_who_may_have_to_stop_its_pods_is_answered() {
         assert_eq!(sessions.heartbeat(&session, 0), answered);
     }
 }
+
+#[tokio::test]
+async fn a_new_session_is_not_told_the_pace_that_it_has() {
+    let (sessions, _events) = Sessions::new();
+    let (_session, mut outbox) = open(&sessions, node("a")).await;
+    for (pace, told) in [
+        (at_rest(), false),
+        (Pace::default(), true),
+        (at_rest(), true),
+    ] {
+        let message = Some(coordinator_message::Message::Pace(pace));
+        sessions.send("n1", CoordinatorMessage { message }).unwrap();
+        assert_eq!(outbox.try_recv().is_ok(), told);
+    }
+}
+
+#[tokio::test]
+async fn an_agent_that_floods_has_only_its_quota_waiting() {
+    let large = quorate_proto::limits::MAX_MESSAGE_BYTES / 3;
+    for (bytes, most) in [(0, quota::RESULTS), (large, 2)] {
+        let (sessions, mut events) = Sessions::new();
+        let done = Box::new(OrderDone {
+            result: Some(quorate_proto::v1::OrderResult::default()),
+            sealed: vec![0; bytes],
+            report: 0,
+        });
+        // Another session brings no other quota.
+        for _ in 0..=most {
+            let (session, _outbox) = open(&sessions, node("a")).await;
+            sessions.done(&session, done.clone()).await;
+        }
+        let (session, _outbox) = open(&sessions, node("a")).await;
+        let waiting = std::iter::from_fn(|| events.try_recv().ok());
+        assert_eq!(
+            waiting
+                .filter(|it| matches!(it, Event::Done { .. }))
+                .count(),
+            most
+        );
+        sessions.done(&session, done).await;
+        assert_eq!(events.len(), 1, "those were dealt with");
+    }
+}
+
+#[tokio::test]
+async fn certificates_that_are_left_out_are_those_of_before() {
+    let (sessions, mut events) = Sessions::new();
+    let (session, _outbox) = open(&sessions, node("a")).await;
+    events.recv().await;
+    for (told, same_certificates, known, is_news) in [
+        (2, false, 2, true),
+        (0, true, 2, false),
+        (0, true, 2, false),
+        (0, false, 0, true),
+    ] {
+        let report = NodeReport {
+            certificates: vec![Default::default(); told],
+            same_certificates,
+            ..NodeReport::default()
+        };
+        sessions.report(&session, report);
+        let kept = sessions.view("n1").unwrap().report.unwrap();
+        assert_eq!(kept.certificates.len(), known);
+        assert!(matches!(events.recv().await, Some(Event::Report { news, .. }) if news == is_news));
+    }
+}

@@ -61,12 +61,18 @@ impl NodeView {
     }
 
     /// Returns whether there is anything new in it.
-    pub(super) fn observed(&mut self, report: NodeReport) -> bool {
+    pub(super) fn observed(&mut self, mut report: NodeReport) -> bool {
         if report.unix_ms != 0 {
             self.clock(report.unix_ms);
         }
         let before = self.report.as_deref();
         let news = before.is_none_or(|before| !is_same(before, &report));
+        if std::mem::take(&mut report.same_certificates)
+            && let Some(before) = self.report.take()
+        {
+            report.certificates = Arc::try_unwrap(before)
+                .map_or_else(|shared| shared.certificates.clone(), |own| own.certificates);
+        }
         self.report = Some(Arc::new(report));
         self.reported = Some(Instant::now());
         news

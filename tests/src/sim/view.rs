@@ -38,6 +38,7 @@ pub(super) fn report(state: &State, name: &str, sequence: u64, pace: &Pace) -> N
             resolved: Vec::new(),
         }),
         certificates: certificates::of(machine),
+        same_certificates: false,
         snapshots: Vec::new(),
     }
 }

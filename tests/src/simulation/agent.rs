@@ -237,7 +237,7 @@ async fn serve(here: &Here, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &m
                     return;
                 }
                 match message.message {
-                    Some(Theirs::Delivery(delivery)) => deliver(here, runner, delivery),
+                    Some(Theirs::Delivery(delivery)) => deliver(here, runner, *delivery),
                     Some(Theirs::Acknowledge(done)) => runner.acknowledge(&done.id),
                     Some(Theirs::Pace(asked)) => {
                         if asked.report_ms != pace.report_ms {
@@ -272,7 +272,7 @@ async fn serve(here: &Here, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &m
         if report {
             reports += 1;
             let report = runner.report(reports, pace.clone(), false).await;
-            line.send(&here.world, Ours::Report(report));
+            line.send(&here.world, Ours::Report(Box::new(report)));
             next_report = Instant::now() + Duration::from_millis(pace.report_ms.into());
         }
     }

@@ -4,7 +4,8 @@
 use super::checks::Membership;
 use super::world::World;
 use quorate::engine::agents::{AgentEvent, AgentState, Agents};
-use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS};
+use quorate::sessions::Share;
+use quorate_proto::limits::HEARTBEAT_SECONDS;
 use quorate_proto::v1::agent_message::Message as Theirs;
 use quorate_proto::v1::coordinator_message::Message as Ours;
 use quorate_proto::v1::*;
@@ -98,26 +99,19 @@ impl World {
             return None;
         }
         let (line, reader) = mpsc::channel(OUTBOX);
-        let greetings = [
-            Ours::Welcome(Welcome {
-                epoch,
-                // The real one is a signature, looked at by other coordinators only.
-                epoch_proof: epoch.to_be_bytes().to_vec(),
-                unix_ms: i64::try_from(now).unwrap_or_default(),
-                heartbeat_seconds: HEARTBEAT_SECONDS,
-                endpoints: vec!["coordinator:7443".to_owned()],
-            }),
-            Ours::Pace(Pace {
-                report_ms: REPORT_AT_REST_MS,
-                ..Pace::default()
-            }),
-        ];
-        for message in greetings {
-            let message = CoordinatorMessage {
-                message: Some(message),
-            };
-            let _ = line.try_send(Under(Instant::now() + self.latency(), message));
-        }
+        let welcome = Ours::Welcome(Welcome {
+            epoch,
+            // The real one is a signature, looked at by other coordinators only.
+            epoch_proof: epoch.to_be_bytes().to_vec(),
+            unix_ms: i64::try_from(now).unwrap_or_default(),
+            takes_same_certificates: false,
+            heartbeat_seconds: HEARTBEAT_SECONDS,
+            endpoints: vec!["coordinator:7443".to_owned()],
+        });
+        let welcome = CoordinatorMessage {
+            message: Some(welcome),
+        };
+        let _ = line.try_send(Under(Instant::now() + self.latency(), welcome));
         let runs = &hello.running_orders;
         self.say(&format!("{name} connects to {epoch:x}: runs {runs:?}"));
         let (number, events) = {
@@ -201,7 +195,7 @@ impl World {
             Theirs::Report(report) if current => {
                 if let Some(view) = self.lock().sessions[at].views.get_mut(name) {
                     view.reported_ms = now;
-                    view.report = Some(Arc::new(report));
+                    view.report = Some(Arc::from(report));
                 }
                 let _ = events.try_send(AgentEvent::Reported(name.to_owned()));
             }
@@ -216,7 +210,8 @@ impl World {
                     self.say(&format!("{name} result {id} status {status}"));
                 }
                 for _ in 0..times {
-                    let done = AgentEvent::Done(name.to_owned(), Box::new(done.clone()), now);
+                    let done =
+                        AgentEvent::Done(name.to_owned(), done.clone(), now, Share::default());
                     if events.send(done).await.is_err() {
                         return false;
                     }

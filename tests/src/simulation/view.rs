@@ -26,6 +26,7 @@ pub fn report(world: &World, name: &str, sequence: u64, pace: &Pace) -> NodeRepo
         load_balancer: machine.balancer.clone(),
         endpoint: Some(endpoint(machine)),
         certificates: vec![certificate(machine)],
+        same_certificates: false,
         snapshots: machine.snapshots.clone(),
     }
 }

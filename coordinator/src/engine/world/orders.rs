@@ -2,6 +2,7 @@
 
 use super::{Node, World, endpoint, etcd, etcd_view};
 use crate::engine::agents::AgentEvent;
+use crate::sessions::Share;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ impl World {
                 sealed,
                 ..OrderDone::default()
             };
-            let done = AgentEvent::Done(name, Box::new(done), self.now_ms());
+            let done = AgentEvent::Done(name, Box::new(done), self.now_ms(), Share::default());
             let _ = events.send(done).await;
         }
     }

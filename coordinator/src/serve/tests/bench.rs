@@ -258,7 +258,6 @@ impl TestNode {
     pub async fn session(&self) -> TestSession {
         let mut session = self.open(&self.id).await;
         assert!(matches!(session.next().await, Some(ToAgent::Welcome(_))));
-        assert!(matches!(session.next().await, Some(ToAgent::Pace(_))));
         session
     }
 }

@@ -55,7 +55,7 @@ async fn a_scrape_tells_of_nodes_and_their_certificates() {
         ],
         ..NodeReport::default()
     };
-    session.say(FromAgent::Report(report)).await;
+    session.say(FromAgent::Report(Box::new(report))).await;
     until(|| async { get(&bench, "/metrics").await.contains("api-server") }).await;
     let answer = get(&bench, "/metrics").await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
@@ -144,7 +144,7 @@ async fn what_is_exposed_is_what_others_are_told() {
         certificates: vec![unreadable],
         ..NodeReport::default()
     };
-    session.say(FromAgent::Report(report)).await;
+    session.say(FromAgent::Report(Box::new(report))).await;
     until(|| async { get(&bench, "/metrics").await.contains("/ca.crt") }).await;
     let answer = get(&bench, "/metrics").await;
     let exposed = exposed(&answer);

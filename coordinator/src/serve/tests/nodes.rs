@@ -22,7 +22,6 @@ async fn a_session_shows_in_the_list() {
     };
     assert_eq!(welcome.epoch, bench.daemon.parts.tenure.epoch());
     assert_eq!(welcome.endpoints, ["localhost:7443"]);
-    assert!(matches!(session.next().await, Some(ToAgent::Pace(_))));
     let report = NodeReport {
         sequence: 1,
         unix_ms: crate::clock::unix_ms(),
@@ -36,7 +35,7 @@ async fn a_session_shows_in_the_list() {
         }),
         ..NodeReport::default()
     };
-    session.say(FromAgent::Report(report)).await;
+    session.say(FromAgent::Report(Box::new(report))).await;
     until(|| async { bench.listed("n1").await.host.is_some() }).await;
     let listed = bench.listed("n1").await;
     assert!(listed.connected && listed.last_seen_unix_ms > 0);

@@ -1,24 +1,22 @@
 //! One agent's session, from hello to its end. A stream that ends without a goodbye is a lost agent.
 
 use crate::clock;
+use crate::meters::METERS;
 use crate::server::{MAX_AGE, Parts};
-use crate::sessions::{Event, Node, OutboxSender, SUPERSEDED, Sealed, Session, goodbye};
-use quorate_proto::limits::{HEARTBEAT_SECONDS, LOST_AFTER_SECONDS, REPORT_AT_REST_MS};
+use crate::sessions::{Node, OutboxSender, SUPERSEDED, Session, goodbye};
+use quorate_proto::limits::{HEARTBEAT_SECONDS, LOST_AFTER_SECONDS};
 use quorate_proto::v1::agent_message::Message as Theirs;
 use quorate_proto::v1::coordinator_message::Message as Ours;
-use quorate_proto::v1::{
-    AgentMessage, CoordinatorMessage, Hello, OrderDone, Pace, Problem, Welcome,
-};
+use quorate_proto::v1::{AgentMessage, CoordinatorMessage, Hello, Problem, Welcome};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
-use zeroize::Zeroizing;
 
 /// An agent says hello with its first bytes.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+pub const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 const LOST_AFTER: Duration = Duration::from_secs(LOST_AFTER_SECONDS);
 
 /// One task an agent, for as long as it is connected: what is needed for a moment only is boxed, so that the task stays small.
@@ -65,12 +63,8 @@ async fn begin(
         let _ = outbox.try_send(Box::new(goodbye(SUPERSEDED)));
         return None;
     }
-    // The first messages, before the engine can send any.
-    for message in greetings(parts) {
-        let _ = outbox.try_send(Box::new(CoordinatorMessage {
-            message: Some(message),
-        }));
-    }
+    // The first message, before the engine can send any.
+    let _ = outbox.try_send(Box::new(welcome(parts)));
     Some(parts.sessions.open(node, hello, address, outbox).await)
 }
 
@@ -102,11 +96,12 @@ fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Resu
     }
 }
 
-fn greetings(parts: &Parts) -> [Ours; 2] {
+fn welcome(parts: &Parts) -> CoordinatorMessage {
     let welcome = Welcome {
         epoch: parts.tenure.epoch(),
         epoch_proof: parts.tenure.proof(),
         unix_ms: clock::unix_ms(),
+        takes_same_certificates: true,
         heartbeat_seconds: HEARTBEAT_SECONDS,
         endpoints: parts
             .addresses
@@ -114,11 +109,9 @@ fn greetings(parts: &Parts) -> [Ours; 2] {
             .map(|it| it.session.clone())
             .collect(),
     };
-    let pace = Pace {
-        report_ms: REPORT_AT_REST_MS,
-        ..Pace::default()
-    };
-    [Ours::Welcome(welcome), Ours::Pace(pace)]
+    CoordinatorMessage {
+        message: Some(Ours::Welcome(welcome)),
+    }
 }
 
 /// Well before its connection ends, and each at a moment of its own: agents that came together in a storm would come in step every hour.
@@ -177,9 +170,8 @@ async fn listen(
 }
 
 async fn receive(parts: &Parts, session: &Session, message: Theirs) {
-    let node = session.node.clone();
     match message {
-        Theirs::Report(report) => parts.sessions.report(session, report),
+        Theirs::Report(report) => parts.sessions.report(session, *report),
         Theirs::Heartbeat(beat) => {
             if !parts.sessions.heartbeat(session, beat.unix_ms) {
                 return;
@@ -190,30 +182,10 @@ async fn receive(parts: &Parts, session: &Session, message: Theirs) {
             };
             let _ = parts.sessions.send(&session.node.name, heard);
         }
-        Theirs::Accepted(accepted) => {
-            let order = accepted.id;
-            parts.sessions.tell(Event::Accepted { node, order }).await;
-        }
+        Theirs::Accepted(accepted) => METERS.order_accepted(&accepted.id),
         Theirs::Progress(progress) => parts.sessions.progress(session, progress),
-        Theirs::Done(OrderDone {
-            result: Some(result),
-            sealed,
-            report,
-        }) => {
-            parts.sessions.ended(session, &result.id);
-            let done = Event::Done {
-                node,
-                result: Box::new(result),
-                report,
-                sealed: Sealed(Zeroizing::new(sealed)),
-                at: Instant::now(),
-            };
-            parts.sessions.tell(done).await;
-        }
-        Theirs::Done(OrderDone { result: None, .. }) => {
-            tracing::warn!(node = node.name, "a result without content");
-        }
-        Theirs::Hello(_) => tracing::warn!(node = node.name, "a second hello"),
+        Theirs::Done(done) => parts.sessions.done(session, done).await,
+        Theirs::Hello(_) => tracing::warn!(node = session.node.name, "a second hello"),
         Theirs::Goodbye(_) => {}
     }
 }

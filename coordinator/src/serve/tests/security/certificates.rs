@@ -138,7 +138,7 @@ async fn an_agent_speaks_for_itself_alone() {
         }),
         ..NodeReport::default()
     };
-    liar.say(FromAgent::Report(report)).await;
+    liar.say(FromAgent::Report(Box::new(report))).await;
     until(|| async { bench.listed("n1").await.host.is_some() }).await;
     assert!(bench.listed("n2").await.host.is_none());
     // A second hello in another name changes nothing.

@@ -120,7 +120,9 @@ async fn what_is_too_large_is_refused_and_the_connection_goes_on() {
         }),
         ..NodeReport::default()
     };
-    session.say(agent_message::Message::Report(report)).await;
+    session
+        .say(agent_message::Message::Report(Box::new(report)))
+        .await;
     assert_eq!(
         session.next().await,
         None,

@@ -111,14 +111,15 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         sealed: SEALED.as_bytes().to_vec(),
         ..OrderDone::default()
     };
+    let done = Box::new(done);
     let printed = format!("{done:?} {:?}", FromAgent::Done(done.clone()));
     session.say(FromAgent::Done(done)).await;
     session
-        .say(FromAgent::Report(NodeReport {
+        .say(FromAgent::Report(Box::new(NodeReport {
             sequence: 1,
             host: Some(HostFacts::default()),
             ..NodeReport::default()
-        }))
+        })))
         .await;
     until(|| async { bench.listed("n1").await.host.is_some() }).await;
 

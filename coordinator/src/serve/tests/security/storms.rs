@@ -238,14 +238,14 @@ async fn an_agent_that_never_reads_costs_its_own_queue() {
     use quorate_proto::v1::coordinator_message::Message;
     use quorate_proto::v1::{CoordinatorMessage, Delivery, Order};
     let order = |id: &str| CoordinatorMessage {
-        message: Some(Message::Delivery(Delivery {
+        message: Some(Message::Delivery(Box::new(Delivery {
             order: Some(Order {
                 id: id.to_owned(),
                 operation: "x".repeat(256 * 1024),
                 ..Order::default()
             }),
             sealed: Vec::new(),
-        })),
+        }))),
     };
     let bench = Bench::new().await;
     let (deaf, other) = (bench.node("deaf").await, bench.node("other").await);
