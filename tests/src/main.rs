@@ -109,6 +109,11 @@ enum Bench {
     Fleet(Fleet),
     /// Whether a coordinator's memory and open files grow with what comes and goes; fails if they do
     Soak(Soak),
+    /// What the agent costs a real host at rest
+    Agent {
+        /// Where the JSON goes
+        out: Option<PathBuf>,
+    },
     /// Writes a second in this folder, as JSON: a part of `fleet`
     #[command(hide = true)]
     Commits { folder: PathBuf },
@@ -218,6 +223,7 @@ fn main() -> Result<()> {
                 agents: asked.agents,
                 out: asked.out,
             }),
+            Bench::Agent { out } => bench::agent::run(out),
             Bench::Commits { folder } => {
                 let rates = bench::fleet::store::commits(&folder)?;
                 println!("{}", serde_json::to_string(&rates)?);

@@ -3,8 +3,9 @@
 //! - [`bed`]: the hosts, with everything installed, and how they become fresh again; [`product`]: quorate's way;
 //!   [`plain_etcd`], [`plain_kubeadm`]: the tools' own way; [`report`]: the table and the file.
 //! - [`endpoint`]: `tests/run bench endpoint`, how long moving the endpoint takes; [`fleet`]: `tests/run bench fleet`, what thousands of
-//!   agents cost; [`soak`]: `tests/run bench soak`, whether anything grows.
+//!   agents cost; [`soak`]: `tests/run bench soak`, whether anything grows; [`agent`]: `tests/run bench agent`, what one costs its host.
 
+pub mod agent;
 mod bed;
 pub mod endpoint;
 mod etcd_pki;

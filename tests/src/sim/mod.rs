@@ -17,7 +17,7 @@ mod effect;
 pub mod fleet;
 pub mod operator;
 pub mod presence;
-mod usage;
+pub(crate) mod usage;
 mod view;
 pub mod world;
 

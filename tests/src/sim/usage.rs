@@ -45,7 +45,7 @@ pub fn cpu_ticks(stat: &str) -> Result<u64> {
     Ok(field(11)? + field(12)?)
 }
 
-fn kib_of(status: &str, key: &str) -> Result<u64> {
+pub fn kib_of(status: &str, key: &str) -> Result<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(key));
     let number = line.and_then(|rest| rest.split_whitespace().next());
     Ok(number.with_context(|| format!("no {key}"))?.parse()?)
