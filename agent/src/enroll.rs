@@ -50,18 +50,9 @@ pub async fn enroll(
     }
     let name = node_name(paths, token, options.name)?;
     let request = pending_key(paths, token)?;
-    let answer = ask(paths, token, &name, &request.csr_pem).await?;
-    let granted = Granted {
-        certificate_pem: answer.certificate_pem,
-        ca_bundle_pem: answer.ca_bundle_pem,
-    };
-    let identity = AgentIdentity::assemble(
-        answer.node_id,
-        answer.node_name,
-        token.addresses().into_iter().map(|it| it.session).collect(),
-        request.key_pem,
-        granted,
-    )?;
+    let machine_id = crate::observe::host::machine_id(paths);
+    let answer = ask(token, &name, &machine_id, &request.csr_pem).await?;
+    let identity = identity_of(token, request, answer)?;
     if options.force {
         stop_daemon().await?;
         forget_earlier(paths)?;
@@ -101,10 +92,30 @@ async fn stop_daemon() -> Result<(), Problem> {
     Ok(())
 }
 
-async fn ask(
-    paths: &Paths,
+/// Of a key, and of what the coordinator has answered to its request.
+pub fn identity_of(
+    token: &JoinToken,
+    request: KeyRequest,
+    answer: EnrollResponse,
+) -> Result<AgentIdentity, Problem> {
+    let granted = Granted {
+        certificate_pem: answer.certificate_pem,
+        ca_bundle_pem: answer.ca_bundle_pem,
+    };
+    AgentIdentity::assemble(
+        answer.node_id,
+        answer.node_name,
+        token.addresses().into_iter().map(|it| it.session).collect(),
+        request.key_pem,
+        granted,
+    )
+}
+
+/// All that crosses the network.
+pub async fn ask(
     token: &JoinToken,
     name: &str,
+    machine_id: &str,
     csr_pem: &str,
 ) -> Result<EnrollResponse, Problem> {
     let mut last = None;
@@ -117,7 +128,7 @@ async fn ask(
             token_secret: token.secret.to_string(),
             csr_pem: csr_pem.to_owned(),
             node_name: name.to_owned(),
-            machine_id: crate::observe::host::machine_id(paths),
+            machine_id: machine_id.to_owned(),
         };
         // Whichever address answers: it is the same coordinator behind all of them.
         for address in token.addresses() {

@@ -34,7 +34,8 @@ pub(super) struct Agent {
 /// A journal in memory: a simulated machine does not restart.
 #[derive(Default)]
 struct Book {
-    entries: BTreeMap<String, Entry>,
+    /// Boxed: the map makes room for a dozen at once, in each of thousands of agents.
+    entries: BTreeMap<String, Box<Entry>>,
     fence: Fence,
 }
 
@@ -66,12 +67,16 @@ impl Agent {
 
     fn receive(&self, order: Order) -> Result<(), Problem> {
         let mut book = self.book();
-        match inbox::decide(book.entries.get(&order.id), &order, &book.fence) {
+        match inbox::decide(
+            book.entries.get(&order.id).map(Box::as_ref),
+            &order,
+            &book.fence,
+        ) {
             Decision::Start | Decision::Recompute => {
                 book.admit(&order)?;
                 book.fence.raise(&order);
                 let entry = Entry::new(order.clone(), State::Accepted);
-                book.entries.insert(order.id.clone(), entry);
+                book.entries.insert(order.id.clone(), Box::new(entry));
                 drop(book);
                 self.outbox.accepted(&order.id);
                 if let Some(action) = &order.action {
@@ -241,10 +246,6 @@ impl Handler for Agent {
         if there {
             self.presence.enter();
         }
-    }
-
-    fn heard(&self, sent_ms: u64) {
-        self.presence.heard(sent_ms);
     }
 
     async fn report(&self, sequence: u64, pace: Pace, _anew: bool) -> NodeReport {

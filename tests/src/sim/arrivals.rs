@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
-use tokio::sync::Notify;
+use std::time::{Duration, Instant};
+
+/// To be woken by each of thousands would be a load of its own.
+pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub struct Arrivals {
     /// By the kind of order, in the order in which they came.
     noted: Mutex<BTreeMap<&'static str, Vec<Instant>>>,
-    came: Notify,
 }
 
 impl Arrivals {
     pub(super) fn note(&self, kind: &'static str) {
         let now = Instant::now();
         self.lock().entry(kind).or_default().push(now);
-        self.came.notify_waiters();
     }
 
     /// Those since this was asked last.
@@ -27,13 +27,11 @@ impl Arrivals {
     /// The same, once there are so many.
     pub async fn all(&self, kind: &str, count: usize) -> Vec<Instant> {
         loop {
-            let mut came = std::pin::pin!(self.came.notified());
-            came.as_mut().enable();
             let there = self.lock().get(kind).map_or(0, Vec::len);
             if there >= count {
                 return self.take(kind);
             }
-            came.await;
+            tokio::time::sleep(LOOK_AGAIN).await;
         }
     }
 

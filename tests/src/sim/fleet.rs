@@ -3,34 +3,30 @@
 use super::agent::Agent;
 use super::coordinator::Coordinator;
 use super::durations::Durations;
+use super::enrolment::Enrolment;
 use super::operator::Operator;
 use super::presence::Presence;
 use super::world::{Role, World};
-use crate::simulation::command::scratch;
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use quorate_agent::enroll::{self, Options};
-use quorate_agent::host::files;
 use quorate_agent::identity::AgentIdentity;
 use quorate_agent::link::Link;
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::link::outbox::Outbox;
-use quorate_agent::paths::Paths;
 use quorate_pki::Hot;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Half-open connections that the enrolment's port takes from one address, with room to spare.
-const ENROL_AT_ONCE: usize = 32;
 /// From the start of the process to its first answer.
 const ANSWERS: Duration = Duration::from_secs(20);
 /// Ten thousand sessions, on two cores that others use too.
@@ -69,14 +65,6 @@ pub struct Node {
     pub role: Role,
 }
 
-/// What enrolling agents took.
-#[derive(Clone, Copy, Debug)]
-pub struct Enrolment {
-    pub wall: Duration,
-    /// The coordinator's.
-    pub cpu: Duration,
-}
-
 impl Fleet {
     /// All of them enrolled and connected.
     pub fn new(nodes: &[Node], durations: Durations) -> Result<Self> {
@@ -96,7 +84,7 @@ impl Fleet {
         let operator = runtime.block_on(first_answer(&coordinator))?;
         Ok(Fleet {
             runtime: Some(runtime),
-            crowd: Some(Runtime::new()?),
+            crowd: Some(crowd()?),
             coordinator,
             world: Arc::new(World::new(durations)),
             operator,
@@ -129,12 +117,7 @@ impl Fleet {
             files <= allowed,
             "{files} open files are needed and {allowed} allowed: raise the hard limit (ulimit -Hn)"
         );
-        let (begun, before) = (Instant::now(), self.coordinator.usage()?.cpu);
-        let identities = self.enrol(&nodes)?;
-        let enrolment = Enrolment {
-            wall: begun.elapsed(),
-            cpu: self.coordinator.usage()?.cpu.saturating_sub(before),
-        };
+        let (identities, enrolment) = self.enrol(&nodes)?;
         for identity in identities {
             let name = identity.node_name.clone();
             let (world, role) = homes.get(name.as_str()).context("an agent of no world")?;
@@ -150,11 +133,6 @@ impl Fleet {
         }
         self.returned(0, self.links.len())?;
         Ok(enrolment)
-    }
-
-    /// Without a session.
-    pub fn enrol(&self, nodes: &[Node]) -> Result<Vec<AgentIdentity>> {
-        self.block_on(enrol_all(self.operator.clone(), nodes.to_vec()))?
     }
 
     /// Another connection for the administrator, as the coordinator ends each that is an hour old.
@@ -200,6 +178,11 @@ impl Fleet {
         Ok(runtime.spawn(work))
     }
 
+    /// Where the workers are.
+    pub fn crowd(&self) -> Result<&Runtime> {
+        self.crowd.as_ref().context("the fleet has ended")
+    }
+
     pub fn block_on<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -229,6 +212,21 @@ impl Drop for Fleet {
     }
 }
 
+/// For thousands of clients. They stand for machines with processors of their own, so they give way to the server and to whoever measures.
+pub(crate) fn crowd() -> Result<Runtime> {
+    let give_way = || {
+        let thread = nix::unistd::gettid().to_string();
+        let idle = Command::new("chrt")
+            .args(["--idle", "--pid", "0", &thread])
+            .status();
+        if !idle.as_ref().is_ok_and(ExitStatus::success) {
+            eprintln!("clients compete with what is measured, as chrt failed: {idle:?}");
+        }
+    };
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    Ok(builder.enable_all().on_thread_start(give_way).build()?)
+}
+
 async fn first_answer(coordinator: &Coordinator) -> Result<Operator> {
     let begun = Instant::now();
     loop {
@@ -241,43 +239,6 @@ async fn first_answer(coordinator: &Coordinator) -> Result<Operator> {
             Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
         }
     }
-}
-
-async fn enrol_all(operator: Operator, nodes: Vec<Node>) -> Result<Vec<AgentIdentity>> {
-    let places = Arc::new(Semaphore::new(ENROL_AT_ONCE));
-    let mut tasks = JoinSet::new();
-    for node in nodes {
-        let (operator, places) = (operator.clone(), Arc::clone(&places));
-        tasks.spawn(async move {
-            let _place = places.acquire_owned().await?;
-            enrol(&operator, node.name).await
-        });
-    }
-    let mut identities = Vec::new();
-    while let Some(done) = tasks.join_next().await {
-        identities.push(done??);
-    }
-    Ok(identities)
-}
-
-/// As the line does that `quorate token create` prints, on a machine whose root is a folder. In memory, where there is such a place: its
-/// disk is not what is measured.
-async fn enrol(operator: &Operator, name: String) -> Result<AgentIdentity> {
-    let token = operator.token(&name).await?;
-    let root = tempfile::tempdir_in(scratch())?;
-    let paths = Paths::under(root.path());
-    let made = files::make_folder(&paths.state(), 0o700);
-    made.map_err(|problem| anyhow!("{problem}"))?;
-    std::fs::create_dir_all(paths.at("/etc"))?;
-    // Each machine has an id of its own; the token's will do.
-    let id: String = token.id.bytes().map(|byte| format!("{byte:02x}")).collect();
-    std::fs::write(paths.at("/etc/machine-id"), format!("{id:0<32.32}\n"))?;
-    let options = Options {
-        name: Some(name),
-        force: false,
-    };
-    let enrolled = enroll::enroll(&paths, &token, options).await;
-    enrolled.map_err(|problem| anyhow!("{problem}"))
 }
 
 fn link(

@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod coordinator;
 pub mod durations;
 mod effect;
+pub mod enrolment;
 pub mod fleet;
 pub mod operator;
 pub mod presence;

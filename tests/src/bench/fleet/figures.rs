@@ -41,7 +41,7 @@ figures! {
     SLOW_GROUP_SHARE: "slow_group_commits_of_raw", "where a sync takes 5 ms, of the appends there", "x", [AtLeast(10.0)];
     CERTIFICATES: "certificates", "certificates signed, one core", "/s", [];
 
-    ENROLMENTS: "enrolments", "durable enrolments, agents' work included", "/s", [AtLeast(1000.0)];
+    ENROLMENTS: "enrolments", "durable enrolments, from dial to certificate", "/s", [AtLeast(1000.0)];
     ENROLMENT_CPU: "enrolment_cpu", "CPU of an enrolment", "ms", [];
     MEMORY: "memory", "resident for 1,000 sessions", "MiB", [AtMost(35.0), OfEtcd(0.35), OfNats(0.85)];
     JOIN_CPU: "join_cpu", "CPU to join a worker", "ms", [AtMost(4.0)];
@@ -69,8 +69,9 @@ figures! {
     STORM_COMMAND: "storm_command", "the command line meanwhile", "ms", [AtMost(1000.0)];
     STORM_HEARTBEAT: "storm_heartbeat", "a heartbeat's answer meanwhile", "ms", [AtMost(1000.0)];
 
-    BROADCAST: "broadcast", "a durable order to all: the last has it", "s", [AtMost(0.5), OfEtcd(0.25), OfNats(1.2)];
-    BROADCAST_FIRST: "broadcast_first", "the first has it", "s", [];
+    BROADCAST: "broadcast", "a durable order for each: the last has it", "s", [AtMost(0.5), OfEtcd(0.25), OfNats(1.2)];
+    BROADCAST_TAKEN: "broadcast_taken", "the same from when their file was read and taken", "s", [];
+    FAN_OUT: "fan_out", "one update that all share: the last has it", "s", [];
 
     CLUSTERS: "clusters", "of ten nodes each, formed in half a minute", "clusters", [];
     // Of two cores a tenth.

@@ -5,7 +5,8 @@ use super::report::{Report, Who};
 use super::size::Scene;
 use crate::sim::cluster::{self, CONTROL_PLANES};
 use crate::sim::operator::Operator;
-use crate::sim::{Fleet, World};
+use crate::sim::world::Role;
+use crate::sim::{Durations, Fleet, World};
 use anyhow::{Context, Result};
 use quorate_pki::KeyRequest;
 use std::sync::Arc;
@@ -73,26 +74,32 @@ pub fn one_by_one(report: &mut Report, scene: &Scene, figure: &'static Figure) -
     report.times(figure, scene.agents(), Who::Quorate, took)
 }
 
-/// To all workers, by having them join. How that goes on is not waited for.
+/// Each node gets one of its own, which is on disk before: the first of a new cluster of all workers. How that goes on is not waited for.
 pub fn to_all(report: &mut Report, scene: &Scene) -> Result<()> {
     let (operator, world) = (scene.fleet.operator.clone(), Arc::clone(&scene.fleet.world));
-    let file = cluster::file(&scene.nodes, 0);
-    let workers = scene.agents() - CONTROL_PLANES;
+    let mut nodes = scene.nodes[CONTROL_PLANES..].to_vec();
+    nodes[0].role = Role::Member;
+    let file = cluster::file_of("all", &nodes, 0);
+    // As the peers' clients, they have nothing to say of it yet.
+    world.take(Durations::Every(ARRIVES));
     world.arrivals.take(ALL);
-    let took = scene.fleet.block_on(async move {
+    let (asked, taken, last) = scene.fleet.block_on(async move {
         let (_, asked) = operator.begin(&file).await?;
-        let came = timeout(ARRIVES, world.arrivals.all(ALL, workers)).await;
+        let taken = Instant::now();
+        let came = timeout(ARRIVES, world.arrivals.all(ALL, nodes.len())).await;
         let came = came.context("not every node got its order")?;
-        let took = came
-            .into_iter()
-            .map(|at| at.saturating_duration_since(asked));
-        anyhow::Ok(took.collect::<Vec<Duration>>())
+        let first = came.iter().min().context("no nodes")?;
+        anyhow::Ok((
+            asked,
+            taken.min(*first),
+            *came.iter().max().unwrap_or(first),
+        ))
     })??;
-    for (figure, time) in [
-        (&figures::BROADCAST_FIRST, took.iter().min()),
-        (&figures::BROADCAST, took.iter().max()),
+    for (figure, from) in [
+        (&figures::BROADCAST, asked),
+        (&figures::BROADCAST_TAKEN, taken),
     ] {
-        let seconds = time.context("no workers")?.as_secs_f64();
+        let seconds = last.saturating_duration_since(from).as_secs_f64();
         report.one(figure, scene.agents(), Who::Quorate, seconds)?;
     }
     Ok(())

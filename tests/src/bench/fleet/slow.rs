@@ -29,9 +29,14 @@ pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
     let address: SocketAddr = coordinator.address.parse()?;
     let hello = hello(&coordinator.access()?)?;
     let asker = Asker::new(&scene.fleet)?;
+    let crowd = scene.fleet.crowd()?.handle().clone();
     let (before, meanwhile, longest) = scene.fleet.block_on(async move {
-        let before = asker.ask_often(ORDERS).await?;
-        let clients = tokio::spawn(come(address, hello));
+        let mut before = Vec::new();
+        for _ in 0..ORDERS {
+            before.push(asker.ask().await?);
+            sleep(ORDER_EVERY).await;
+        }
+        let clients = crowd.spawn(come(address, hello));
         let mut meanwhile = Vec::new();
         while !clients.is_finished() {
             meanwhile.push(asker.ask().await?);

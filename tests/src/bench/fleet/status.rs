@@ -11,14 +11,18 @@ use tokio::task::JoinSet;
 
 /// People and scripts with a connection each, and the calls that each has under way.
 const CALLERS: usize = 4;
-const CALLS: usize = 8;
+const CALLS: usize = 4;
 const TIME: Duration = Duration::from_secs(5);
 const LISTS: usize = 20;
 
 pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
     let coordinator = &scene.fleet.coordinator;
     let (address, access) = (coordinator.address.clone(), coordinator.access()?);
-    let took = scene.fleet.block_on(async move {
+    // One thread: with more, callers and coordinator would take the cores from each other, and that would be measured.
+    let callers = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let took = callers.block_on(async move {
         let mut tasks = JoinSet::new();
         for _ in 0..CALLERS {
             let operator = Operator::dial(&address, access.clone()).await?;
@@ -31,7 +35,7 @@ pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
             all.extend(done??);
         }
         anyhow::Ok(all)
-    })??;
+    })?;
     let (agents, who) = (scene.agents(), Who::Quorate);
     let rate = took.len() as f64 / TIME.as_secs_f64();
     report.one(&figures::STATUS, agents, who, rate)?;

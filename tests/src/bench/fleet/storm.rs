@@ -2,10 +2,12 @@
 //! first ones fare while the others still come.
 
 use super::figures;
+use super::heartbeats::{self, Heart};
 use super::orders::Asker;
 use super::report::{Report, Who};
 use super::size::{Scene, each};
 use anyhow::{Result, ensure};
+use quorate_agent::identity::AgentIdentity;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -21,7 +23,7 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
     let (agents, who) = (scene.agents(), Who::Quorate);
     let presence = Arc::clone(&scene.fleet.presence);
     let before = presence.entered();
-    presence.heartbeats();
+    let early = heartbeats::enrol(&scene.fleet, "early", 1)?.remove(0);
     let begun = Instant::now();
     scene.fleet.coordinator.crash()?;
     let fleet = &scene.fleet;
@@ -31,6 +33,7 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
         over.send_replace(Some(begun.elapsed()));
     })?;
     let orders = fleet.spawn(ask(Asker::new(fleet)?, wait.clone()))?;
+    let beats = fleet.spawn(beat(early, wait.clone()))?;
     let mut commands = Vec::new();
     let wall = loop {
         if let Some(wall) = *wait.borrow() {
@@ -51,7 +54,7 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
     let orders = fleet.block_on(orders)??;
     report.times(&figures::STORM_ORDER, agents, who, orders)?;
     report.times(&figures::STORM_COMMAND, agents, who, commands)?;
-    let answered = fleet.presence.heartbeats();
+    let answered = fleet.block_on(beats)???;
     report.times(&figures::STORM_HEARTBEAT, agents, who, answered)
 }
 
@@ -63,4 +66,21 @@ async fn ask(asker: Asker, over: watch::Receiver<Option<Duration>>) -> Vec<Durat
         tokio::time::sleep(ORDER_EVERY).await;
     }
     took
+}
+
+/// Of one that is in early. The crowd's own would tell how long they wait for each other.
+async fn beat(
+    identity: AgentIdentity,
+    over: watch::Receiver<Option<Duration>>,
+) -> Result<Vec<Duration>> {
+    let (mut heart, mut took) = (None, Vec::new());
+    while over.borrow().is_none() {
+        match &mut heart {
+            None => heart = Heart::open(&identity).await.ok(),
+            Some(heart) => took.push(heart.beat().await?),
+        }
+        tokio::time::sleep(ORDER_EVERY).await;
+    }
+    ensure!(!took.is_empty(), "no heartbeat was answered meanwhile");
+    Ok(took)
 }

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use quorate_agent::link::backoff::{Backoff, Ended};
 use std::sync::Arc;
 use std::time::Instant;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -18,17 +19,20 @@ pub struct Crowd {
 }
 
 impl Crowd {
-    pub fn new<P: Peer>(peer: &Arc<P>, count: usize) -> Self {
+    pub fn new<P: Peer>(peer: &Arc<P>, count: usize, on: &Handle) -> Self {
         let presence = Arc::new(Presence::default());
         let (came, updates) = mpsc::unbounded_channel();
         let mut clients = JoinSet::new();
         for number in 0..count {
-            clients.spawn(live(
-                Arc::clone(peer),
-                number,
-                Arc::clone(&presence),
-                came.clone(),
-            ));
+            clients.spawn_on(
+                live(
+                    Arc::clone(peer),
+                    number,
+                    Arc::clone(&presence),
+                    came.clone(),
+                ),
+                on,
+            );
         }
         Crowd {
             presence,

@@ -12,6 +12,7 @@ use rustls::ClientConfig;
 use std::path::Path;
 use std::process::Command;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
@@ -21,6 +22,8 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const ALL: &str = "all";
 /// As long as a short order.
 const VALUE: [u8; 256] = [b'x'; 256];
+/// They share their syncs, as so many of our orders do.
+const PUTS_AT_ONCE: usize = 512;
 
 pub struct Etcd {
     pki: Pki,
@@ -144,6 +147,20 @@ impl Peer for Etcd {
 
     async fn tell_one(writer: &mut Self::Writer, number: usize) -> Result<()> {
         put(writer, &number.to_string()).await
+    }
+
+    async fn tell_each(writer: &mut Self::Writer, clients: usize) -> Result<()> {
+        let mut writers = JoinSet::new();
+        for first in 0..PUTS_AT_ONCE {
+            let mut writer = writer.clone();
+            writers.spawn(async move {
+                for number in (first..clients).step_by(PUTS_AT_ONCE) {
+                    Self::tell_one(&mut writer, number).await?;
+                }
+                Ok(())
+            });
+        }
+        writers.join_all().await.into_iter().collect()
     }
 
     async fn tell_all(writer: &mut Self::Writer) -> Result<()> {

@@ -1,5 +1,5 @@
 //! The same load on servers that a user would know, from Debian's packages: as many connections over mutual TLS, an update to one client,
-//! an update to all, and the return of all after a crash. Their clients dial as our agents do, and all show the same certificate.
+//! one to each, one to all, and the return of all after a crash. Their clients dial as our agents do, and all show the same certificate.
 //!
 //! - [`etcd`]: a durable write, and a watch of each client; [`nats`]: subjects, which nothing makes durable;
 //! - [`client`]: one client, from its first connection on; [`pki`]: their certificates.
@@ -16,7 +16,7 @@ use super::report::{Report, Who};
 use super::size::each;
 use super::{MIB, figures};
 use crate::sim::Usage;
-use crate::sim::fleet::on_disk;
+use crate::sim::fleet::{crowd, on_disk};
 use crate::sim::presence::Presence;
 use anyhow::{Context, Result, ensure};
 use client::Crowd;
@@ -61,6 +61,11 @@ pub trait Peer: Send + Sync + Sized + 'static {
         writer: &mut Self::Writer,
         number: usize,
     ) -> impl Future<Output = Result<()>> + Send;
+    /// An update of its own for each, as quickly as the server takes them.
+    fn tell_each(
+        writer: &mut Self::Writer,
+        clients: usize,
+    ) -> impl Future<Output = Result<()>> + Send;
     fn tell_all(writer: &mut Self::Writer) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -69,18 +74,21 @@ pub fn measure<P: Peer>(report: &mut Report, clients: usize) -> Result<()> {
         .enable_all()
         .build()?;
     report.version(P::WHO, P::version()?);
+    let theirs = crowd()?;
     let measured = runtime.block_on(async {
         let mut server = Server::<P>::start().await?;
-        let mut crowd = Crowd::new(&server.peer, clients);
+        let mut crowd = Crowd::new(&server.peer, clients, theirs.handle());
         all_there(&crowd.presence, 0, clients).await?;
         memory(report, &server, clients).await?;
         let mut writer = server.peer.writer().await?;
         one_by_one::<P>(report, &mut crowd, &mut writer, clients).await?;
         to_all::<P>(report, &mut crowd, &mut writer, clients).await?;
+        to_each::<P>(report, &mut crowd, &mut writer, clients).await?;
         drop(writer);
         storm(report, &mut server, &crowd.presence, clients).await
     });
     runtime.shutdown_background();
+    theirs.shutdown_background();
     measured
 }
 
@@ -122,6 +130,20 @@ async fn to_all<P: Peer>(
         quickest = quickest.min(last.saturating_duration_since(begun));
     }
     let seconds = quickest.as_secs_f64();
+    report.one(&figures::FAN_OUT, clients, P::WHO, seconds)
+}
+
+async fn to_each<P: Peer>(
+    report: &mut Report,
+    crowd: &mut Crowd,
+    writer: &mut P::Writer,
+    clients: usize,
+) -> Result<()> {
+    let begun = Instant::now();
+    P::tell_each(writer, clients).await?;
+    let came = crowd.updates(clients).await?;
+    let last = came.into_iter().max().context("no clients")?;
+    let seconds = last.saturating_duration_since(begun).as_secs_f64();
     report.one(&figures::BROADCAST, clients, P::WHO, seconds)
 }
 

@@ -118,18 +118,23 @@ impl Peer for Nats {
     }
 
     async fn tell_one(writer: &mut Stream, number: usize) -> Result<()> {
-        publish(writer, &format!("one.{number}")).await
+        publish(writer, [format!("one.{number}")]).await
+    }
+
+    async fn tell_each(writer: &mut Stream, clients: usize) -> Result<()> {
+        publish(writer, (0..clients).map(|number| format!("one.{number}"))).await
     }
 
     async fn tell_all(writer: &mut Stream) -> Result<()> {
-        publish(writer, "all").await
+        publish(writer, ["all".to_owned()]).await
     }
 }
 
-async fn publish(stream: &mut Stream, subject: &str) -> Result<()> {
+async fn publish(stream: &mut Stream, subjects: impl IntoIterator<Item = String>) -> Result<()> {
     let payload = "x".repeat(LENGTH);
-    let message = format!("PUB {subject} {LENGTH}\r\n{payload}\r\n");
-    stream.write_all(message.as_bytes()).await?;
+    let message = |subject| format!("PUB {subject} {LENGTH}\r\n{payload}\r\n");
+    let messages: String = subjects.into_iter().map(message).collect();
+    stream.write_all(messages.as_bytes()).await?;
     stream.flush().await?;
     Ok(())
 }
