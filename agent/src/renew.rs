@@ -35,10 +35,13 @@ enum Step {
     Renew,
 }
 
-fn step(identity: &AgentIdentity, jitter: f64, now: SystemTime) -> Step {
+/// `since`: the last renewal.
+fn step(identity: &AgentIdentity, jitter: f64, now: SystemTime, since: Option<Duration>) -> Step {
     let at = quorate_pki::renew_at(identity.not_before, identity.not_after, jitter);
     match at.duration_since(now) {
         Ok(left) if !left.is_zero() => Step::Wait(left.min(LONGEST_WAIT)),
+        // By a clock that is weeks ahead, each new one is due at once.
+        Ok(_) | Err(_) if since.is_some_and(|it| it < LONGEST_WAIT) => Step::Wait(RETRY),
         Ok(_) | Err(_) => Step::Renew,
     }
 }
@@ -48,10 +51,9 @@ impl Renewal {
         let mut jitter = rand::random();
         let mut renewed: Option<Instant> = None;
         loop {
-            let wait = match step(&self.identity, jitter, SystemTime::now()) {
+            let since = renewed.map(|at| at.elapsed());
+            let wait = match step(&self.identity, jitter, SystemTime::now(), since) {
                 Step::Wait(left) => left,
-                // By a clock that is weeks ahead, each new one is due at once.
-                Step::Renew if renewed.is_some_and(|at| at.elapsed() < LONGEST_WAIT) => RETRY,
                 Step::Renew => match self.renew().await {
                     Ok(()) => {
                         jitter = rand::random();

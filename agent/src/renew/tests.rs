@@ -8,7 +8,7 @@ fn due_after_two_thirds_of_its_life() {
     let authority = testing::authority();
     let hour = Duration::from_secs(3600);
     let identity = testing::identity_for(&authority, "n1", &["a:1"], 3 * hour);
-    let at = |after: Duration| step(&identity, 0.5, identity.not_before + after);
+    let at = |after: Duration| step(&identity, 0.5, identity.not_before + after, None);
     assert_eq!(at(Duration::ZERO), Step::Wait(LONGEST_WAIT));
     // The life may begin a little before the issue, so the point is taken from the certificate.
     let due = quorate_pki::renew_at(identity.not_before, identity.not_after, 0.5);
@@ -19,6 +19,9 @@ fn due_after_two_thirds_of_its_life() {
     );
     assert_eq!(at(due), Step::Renew);
     assert_eq!(at(100 * hour), Step::Renew);
+    let ahead = |since| step(&identity, 0.5, identity.not_after, Some(since));
+    assert_eq!(ahead(Duration::ZERO), Step::Wait(RETRY));
+    assert_eq!(ahead(LONGEST_WAIT), Step::Renew);
 }
 
 #[tokio::test]
