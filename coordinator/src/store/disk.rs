@@ -130,7 +130,7 @@ impl Disk {
     }
 
     pub fn sync(&mut self) -> Result<(), StoreError> {
-        let synced = self.sync_blobs().and_then(|()| self.sync.sync_data());
+        let synced = self.sync_blobs().and_then(|()| self.sync.sync_all());
         synced.map_err(|error| StoreError::io("sync", &self.folder, &error))
     }
 

@@ -178,7 +178,7 @@ fn read(path: &Path, mut each: impl FnMut(Group)) -> Result<(), StoreError> {
     let fail = |error: std::io::Error| StoreError::io("read", path, &error);
     let mut reader = BufReader::new(File::open(path).map_err(fail)?);
     // What a killed process wrote last is relied on from here.
-    reader.get_ref().sync_data().map_err(fail)?;
+    reader.get_ref().sync_all().map_err(fail)?;
     let mut text = Vec::new();
     while reader.read_until(b'\n', &mut text).map_err(fail)? > 0 {
         if let Some(group) = str::from_utf8(&text).ok().and_then(line::decode) {
