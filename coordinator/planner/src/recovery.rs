@@ -93,7 +93,8 @@ fn stop_others(
             }
             Observed::Known(running) => !running,
         };
-        if down && recovery.stopped.contains(name) {
+        // One that was reset, or never prepared, has nothing that could come up, and would refuse the order.
+        if down && (recovery.stopped.contains(name) || facts.is_clean(name)) {
             continue;
         }
         let step = SideStep::StopServing { node: name.clone() };

@@ -1,6 +1,6 @@
 use super::*;
 use crate::facts::{Change, ChangeKind, Running};
-use crate::fixtures::{NOW, healthy, intent, name, peer_url, voter};
+use crate::fixtures::{NOW, fresh_node, healthy, intent, name, peer_url, voter};
 use crate::round::{self, Outcome};
 
 fn recovery() -> Recovery {
@@ -97,6 +97,11 @@ fn one_row_a_rule() {
                 node(f, "n3").connected = true;
             },
             "stop n3",
+        ),
+        (
+            "one that holds nothing of the cluster has nothing to stop",
+            |f, _| *node(f, "n2") = fresh_node(),
+            "Recover",
         ),
         ("all are down", |f, r| stopped(f, r, "n2"), "Recover"),
         (
