@@ -291,11 +291,8 @@ async fn host_dies(world: &Arc<World>, name: &str, lasts: Duration, empty: bool,
     }
     world.power_off(name);
     tokio::time::sleep(lasts).await;
-    if empty
-        && !is_voter(&world.lock(), name)
-        && let Some(machine) = world.lock().machines.get_mut(name)
-    {
-        machine.lose_disk();
+    if empty && !is_voter(&world.lock(), name) {
+        world.reinstall(name);
     }
     world.power_on(name);
     world.sleep(100, 2_000).await;

@@ -69,7 +69,7 @@ pub struct Machine {
     pub accepted: BTreeMap<String, u64>,
     /// Counts disks: the number of the identity it enrolled with.
     pub disk: u64,
-    /// The identity that each coordinator has taken back, by its disk.
+    /// The identity that each coordinator has taken back or does not know, by its disk.
     pub revoked: [Option<u64>; SEATS],
     /// The highest epoch of a coordinator that it took orders of.
     pub obeys: u64,

@@ -46,6 +46,17 @@ impl World {
         }
     }
 
+    /// The machine enrols anew, with the coordinator in charge: one that was left behind has never heard of that identity.
+    pub fn reinstall(&self, name: &str) {
+        let has_moved = *self.in_charge.borrow() == Some(1);
+        if let Some(machine) = self.lock().machines.get_mut(name) {
+            machine.lose_disk();
+            if has_moved {
+                machine.revoked[0] = Some(machine.disk);
+            }
+        }
+    }
+
     /// How long a session lasts at the most; nobody has anywhere else to go while there is one coordinator.
     pub fn lifetime(&self) -> Duration {
         let (low, high) = SESSION_MS;

@@ -121,11 +121,13 @@ impl Wish {
         else {
             return RemovalRequest::default();
         };
-        let other = successor.filter(|it| it != node);
+        let (name, other) = (name_of(*node), successor.filter(|it| it != node));
+        // Not once a successor of the same name answers: whoever missed the answer to their first word is told to ask without it.
+        let is_gone = world.lock().machines.get(&name).is_some_and(|it| it.gone);
         RemovalRequest {
-            node: name_of(*node),
             // As the refusal advises, after a restore from the moment in which it had been shut out and was still in the file.
-            dead: *state == Leaver::Dead || is_shut_out(world, &name_of(*node)),
+            dead: (*state == Leaver::Dead && is_gone) || is_shut_out(world, &name),
+            node: name,
             replace: successor.is_some(),
             successor: other.map(name_of).unwrap_or_default(),
             address: other.map(address_of).unwrap_or_default(),
@@ -229,8 +231,8 @@ fn lose(world: &World, name: &str) {
 async fn renew(world: &Arc<World>, name: &str) {
     world.power_off(name);
     world.sleep(500, 5_000).await;
+    world.reinstall(name);
     if let Some(machine) = world.lock().machines.get_mut(name) {
-        machine.lose_disk();
         machine.gone = false;
         machine.lost_voter = true;
     }
