@@ -1,9 +1,9 @@
-//! Brings the database up to what the tail has, and writes exports: on a thread of its own, so that no commit waits for either. What is
+//! Brings the database up to what the tail has, writes exports and compacts: on a thread of its own, so that no commit waits for it. What is
 //! written and removed again in between, as most orders are, never reaches the database.
 
 use super::disk::{Disk, check_space};
 use super::record::{Records, Revision, Writes};
-use super::recovery::{Places, behind};
+use super::recovery::{Places, behind, compacted};
 use super::{StoreError, export};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -92,6 +92,7 @@ impl Keeper {
         let mut goes_on = true;
         while goes_on {
             goes_on = self.gather(queue);
+            let reopens = self.disk.is_none();
             let failure = self.save().err();
             let mut known = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
             match (&*known, &failure) {
@@ -99,8 +100,8 @@ impl Keeper {
                 (Some(_), None) => tracing::warn!("the database is written again"),
                 (None, None) | (Some(_), Some(_)) => {}
             }
-            // Only a start restores it.
-            goes_on &= !matches!(failure, Some(StoreError::Corrupt(_)));
+            // Only a start restores it. An error of sled's own threads looks like damage too, until it is opened again.
+            goes_on &= !(reopens && matches!(failure, Some(StoreError::Corrupt(_))));
             *known = failure;
         }
         if let Some(Err(error)) = self.disk.map(Disk::close) {
@@ -149,12 +150,15 @@ impl Keeper {
             let writes = std::mem::take(&mut self.unsaved);
             self.saved.advance(writes, self.revision);
         }
-        // Database and tails have everything: no reason to refuse commits.
-        if self.export_due {
-            match export::write(&self.places.exports(), &self.saved) {
-                Ok(()) => self.export_due = false,
-                Err(error) => tracing::error!(%error, "an export failed"),
-            }
+        if !std::mem::take(&mut self.export_due) {
+            return Ok(());
+        }
+        // Database and tails have everything: no reason to refuse commits. Nor to try before the next tail, as it may fill the disk.
+        if let Err(error) = export::write(&self.places.exports(), &self.saved) {
+            tracing::error!(%error, "an export failed");
+        }
+        if let Some(disk) = self.disk.take() {
+            self.disk = Some(compacted(&self.places, disk, &self.saved)?);
         }
         Ok(())
     }

@@ -54,12 +54,7 @@ pub(crate) fn open(places: &Places) -> Result<Opened, StoreError> {
     export::remove_unfinished(&places.exports())?;
     remove_import(places)?;
     let (disk, records) = match attempt(places)? {
-        Attempt::Whole(disk, records)
-            if disk.is_mostly_empty(&records) && check_space(&places.folder).is_ok() =>
-        {
-            compact(places, disk, records)?
-        }
-        Attempt::Whole(disk, records) => (disk, records),
+        Attempt::Whole(disk, records) => (compacted(places, disk, &records)?, records),
         Attempt::Damaged(reason, salvaged) => {
             restore(places, &reason, salvaged)?;
             Disk::open(&places.database())?
@@ -118,21 +113,27 @@ fn attempt(places: &Places) -> Result<Attempt, StoreError> {
 }
 
 /// sled uses again what was freed, but its file stays about as large as it ever was. Where this fails, the old one does as well.
-fn compact(places: &Places, disk: Disk, records: Records) -> Result<(Disk, Records), StoreError> {
+pub(super) fn compacted(
+    places: &Places,
+    disk: Disk,
+    records: &Records,
+) -> Result<Disk, StoreError> {
+    if !disk.is_mostly_empty(records) || check_space(&places.folder).is_err() {
+        return Ok(disk);
+    }
     disk.close()?;
     let (new, old) = (places.import(), places.database());
-    let exchanged = import(places, &records).and_then(|()| {
+    let exchanged = import(places, records).and_then(|()| {
         wait_for_release(&old)?;
         wait_for_release(&new)?;
         renameat2(AT_FDCWD, &new, AT_FDCWD, &old, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| StoreError::io("exchange", &old, &errno.into()))
     });
-    drop(records);
     sync_folder(&places.folder)?;
     if let Err(error) = exchanged.and(remove_import(places)) {
         tracing::warn!(%error, "the database was not compacted");
     }
-    Disk::open(&old)
+    Ok(Disk::open(&old)?.0)
 }
 
 pub(super) fn behind(found: Revision, committed: Revision) -> StoreError {

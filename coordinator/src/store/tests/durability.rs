@@ -107,7 +107,7 @@ fn records_that_come_change_and_go_take_no_more_room() {
 }
 
 #[test]
-fn a_database_that_is_mostly_empty_is_compacted_at_the_start() {
+fn a_database_that_is_mostly_empty_is_compacted_with_the_next_export() {
     let folder = tempfile::tempdir().unwrap();
     let before = filled(folder.path());
     let large = "x".repeat(4_000);
@@ -115,12 +115,13 @@ fn a_database_that_is_mostly_empty_is_compacted_at_the_start() {
         all.put(Key::order("c", &number(at)), &large)
     });
     open(folder.path()).commit_blocking(many).unwrap();
-    let none = Transaction::new().delete_all(Prefix::all(Kind::Order));
-    let revision = open(folder.path()).commit_blocking(none).unwrap();
     let full = size(&folder.path().join("db"));
-    let store = open(folder.path());
+    let none = Transaction::new().delete_all(Prefix::all(Kind::Order));
+    // It writes one as it closes.
+    let revision = open(folder.path()).commit_blocking(none).unwrap();
     let left = size(&folder.path().join("db"));
     assert!(left < full / 10, "{left} of {full}");
+    let store = open(folder.path());
     assert_eq!((all(&store), store.revision()), (before, revision));
     assert!(store.notices().is_empty());
 }
