@@ -1,20 +1,18 @@
 //! A real coordinator, the program as it is built, with state, configuration and ports of its own.
 
+use super::ports;
 use super::usage::Usage;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate::serve::Config;
 use quorate_pki::TlsMaterial;
 use serde::Deserialize;
 use std::fs::File;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use zeroize::Zeroizing;
-
-/// Ports that are looked at for two that follow each other; the system gives them out at random.
-const PORTS_LOOKED_AT: usize = 50;
 
 pub struct Coordinator {
     program: PathBuf,
@@ -36,7 +34,8 @@ impl Coordinator {
     /// Starts; it may take a moment until it answers.
     pub fn start(folder: &Path) -> Result<Self> {
         let program = built()?;
-        let port = two_free_ports()?;
+        // The enrolment listens one port above.
+        let [port, _] = ports::two_free()?;
         let address = format!("127.0.0.1:{port}");
         let (state, config) = (folder.join("state"), folder.join("etc"));
         let mut init = Command::new(&program);
@@ -151,19 +150,4 @@ fn said(command: &mut Command) -> Result<Output> {
         String::from_utf8_lossy(&output.stderr)
     );
     Ok(output)
-}
-
-/// The enrolment listens one port above the other.
-fn two_free_ports() -> Result<u16> {
-    for _ in 0..PORTS_LOOKED_AT {
-        let first = TcpListener::bind("127.0.0.1:0")?;
-        let port = first.local_addr()?.port();
-        let next = port.checked_add(1);
-        if let Some(next) = next
-            && TcpListener::bind(("127.0.0.1", next)).is_ok()
-        {
-            return Ok(port);
-        }
-    }
-    bail!("no two free ports follow each other")
 }

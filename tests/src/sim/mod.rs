@@ -2,7 +2,7 @@
 //! session of a real one. Only what an order does is pretended, on a small shared model of a Kubernetes cluster.
 //!
 //! - [`coordinator`]: a real `quorate serve` in a folder of its own, [`operator`]: calls to it; [`fleet`]: the agents before it;
-//! - [`cluster`]: a cluster's nodes and file; [`presence`]: who has a session; `usage`: what a server takes;
+//! - [`cluster`]: a cluster's nodes and file; [`presence`]: who has a session; `usage`: what a server takes, `ports`: where it listens;
 //! - [`agent`]: one agent behind the agent's own link; [`durations`]: how long its orders take;
 //! - [`world`]: the cluster that all share, [`effect`]: what orders do to it, [`view`]: what agents see of it, [`arrivals`]: when orders
 //!   came.
@@ -17,6 +17,7 @@ mod effect;
 pub mod enrolment;
 pub mod fleet;
 pub mod operator;
+pub(crate) mod ports;
 pub mod presence;
 pub(crate) mod usage;
 mod view;

@@ -39,8 +39,12 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
         if let Some(wall) = *wait.borrow() {
             break wall;
         }
-        let there = fleet.presence.there();
-        ensure!(begun.elapsed() < LIMIT, "{there} agents are back");
+        ensure!(
+            begun.elapsed() < LIMIT,
+            "{} agents are back; the coordinator's log ends with: {}",
+            fleet.presence.there(),
+            fleet.coordinator.log_tail()
+        );
         let asked = Instant::now();
         // At first nobody listens.
         if fleet.coordinator.quorate(&COMMAND).is_ok() {

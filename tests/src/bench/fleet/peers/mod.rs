@@ -15,14 +15,13 @@ pub use nats::Nats;
 use super::report::{Report, Who};
 use super::size::each;
 use super::{MIB, figures};
-use crate::sim::Usage;
 use crate::sim::fleet::{crowd, on_disk};
 use crate::sim::presence::Presence;
+use crate::sim::{Usage, ports};
 use anyhow::{Context, Result, ensure};
 use client::Crowd;
 use pki::Pki;
 use std::future::Future;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -178,7 +177,7 @@ impl<P: Peer> Server<P> {
     /// Returns once it answers.
     async fn start() -> Result<Self> {
         let folder = on_disk()?;
-        let peer = P::new(Pki::new(folder.path())?, free_ports()?)?;
+        let peer = P::new(Pki::new(folder.path())?, ports::two_free()?)?;
         let process = run(&peer, folder.path())?;
         let server = Server {
             peer: Arc::new(peer),
@@ -216,14 +215,6 @@ impl<P> Drop for Server<P> {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-fn free_ports() -> Result<[u16; 2]> {
-    let (one, other) = (
-        TcpListener::bind("127.0.0.1:0")?,
-        TcpListener::bind("127.0.0.1:0")?,
-    );
-    Ok([one.local_addr()?.port(), other.local_addr()?.port()])
 }
 
 fn run<P: Peer>(peer: &P, folder: &Path) -> Result<Child> {
