@@ -35,6 +35,7 @@ use http2::Terms;
 use operator::OperatorService;
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
 use quorate_proto::token::Address;
+use quorate_proto::v1::Problem;
 use quorate_proto::v1::agent_server::AgentServer;
 use quorate_proto::v1::enrollment_server::EnrollmentServer;
 use quorate_proto::v1::operator_server::OperatorServer;
@@ -78,6 +79,15 @@ pub struct Parts {
     pub transfers: Arc<Transfers>,
     /// Where agents reach this coordinator, the preferred address first.
     pub addresses: Vec<Address>,
+}
+
+/// For calls that commit and then act on it: a caller that leaves would end them in between, and an identity that is revoked on disk
+/// would still be let in.
+async fn to_the_end<T: Send + 'static>(
+    call: impl Future<Output = Result<T, Problem>> + Send + 'static,
+) -> Result<T, Problem> {
+    let ended = tokio::spawn(call).await;
+    ended.unwrap_or_else(|error| Err(Problem::new("internal", error.to_string())))
 }
 
 /// Serves agents and operators until `shutdown`, then until the calls under way have ended.

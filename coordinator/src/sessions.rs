@@ -97,17 +97,19 @@ impl Sessions {
         (sessions, receiver)
     }
 
-    /// Starts a session and ends an older one of the same name.
+    /// Starts a session and ends an older one of the same name. None: the node begins more of them than the engine takes note of.
     pub async fn open(
         &self,
         node: Node,
         hello: Hello,
         peer: SocketAddr,
         outbox: OutboxSender,
-    ) -> Session {
+    ) -> Option<Session> {
         let quota = self.lock().get(&node.name).map(|slot| slot.quota.clone());
+        let quota = quota.unwrap_or_default();
+        let share = quota.take(0)?;
         let session = Session {
-            quota: quota.unwrap_or_default(),
+            quota,
             node: node.clone(),
             ended: CancellationToken::new(),
             number: self.next.fetch_add(1, Ordering::Relaxed),
@@ -136,8 +138,8 @@ impl Sessions {
         if let Some(older) = older {
             older.ended.cancel();
         }
-        self.tell(Event::Connected { node }).await;
-        session
+        self.tell(Event::Connected { node, share }).await;
+        Some(session)
     }
 
     /// Ends a session, unless a newer one has taken its place. `clean`: the agent said goodbye.

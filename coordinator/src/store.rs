@@ -248,15 +248,25 @@ impl Store {
     /// [`StoreError::Io`] and [`StoreError::NoSpace`] the outcome may be either.
     /// Dropping the future does not take the transaction back.
     pub async fn commit(&self, transaction: Transaction) -> Result<Revision, StoreError> {
+        self.submit(transaction).await?.await
+    }
+
+    /// The two halves of [`Store::commit`]: it is in the queue when this returns, and on disk when what this returns does.
+    pub async fn submit(
+        &self,
+        transaction: Transaction,
+    ) -> Result<impl Future<Output = Result<Revision, StoreError>> + use<>, StoreError> {
         let begun = Instant::now();
         let (reply, answer) = oneshot::channel();
         self.queue
             .send(Job::Commit(transaction, reply))
             .await
             .map_err(|_| StoreError::Closed)?;
-        let result = written(answer).await;
-        METERS.committed(begun.elapsed());
-        result
+        Ok(async move {
+            let result = written(answer).await;
+            METERS.committed(begun.elapsed());
+            result
+        })
     }
 
     /// Transactions that wait for the writer.

@@ -43,7 +43,7 @@ pub trait Agents: Send + Sync + 'static {
 
 #[derive(Debug)]
 pub enum AgentEvent {
-    Connected(String),
+    Connected(String, Share),
     Disconnected(String),
     Reported(String),
     /// It reported, and there is nothing new in it.

@@ -117,7 +117,7 @@ pub fn events(mut from: mpsc::Receiver<Event>) -> mpsc::Receiver<AgentEvent> {
     tokio::spawn(async move {
         while let Some(event) = from.recv().await {
             let event = match event {
-                Event::Connected { node } => AgentEvent::Connected(node.name),
+                Event::Connected { node, share } => AgentEvent::Connected(node.name, share),
                 Event::Disconnected { node, .. } => AgentEvent::Disconnected(node.name),
                 Event::Report { node, news: true } => AgentEvent::Reported(node.name),
                 Event::Report { node, news: false } => AgentEvent::Same(node.name),

@@ -359,9 +359,10 @@ impl ClusterLoop {
         Ok(())
     }
 
-    pub(super) fn send(&self, node: &str, order: &Order, sealed: Vec<u8>) {
+    pub(super) fn send(&mut self, node: &str, order: &Order, sealed: Vec<u8>) {
         if let Err(problem) = self.shared.deliver(node, order.clone(), sealed) {
-            tracing::info!(%node, order = %order.id, "delivered when the agent is back: {}", problem.what);
+            tracing::info!(%node, order = %order.id, "delivered later: {}", problem.what);
+            self.owed.insert(node.to_owned());
         }
     }
 

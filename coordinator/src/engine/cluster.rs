@@ -46,7 +46,7 @@ pub enum LoopEvent {
     Wake,
     /// A node reported what it had reported before.
     Same,
-    Connected(String),
+    Connected(String, Share),
     Progress(String, OrderProgress),
     /// With the time when it came, in Unix milliseconds.
     Done(String, Box<OrderDone>, u64, Share),
@@ -61,14 +61,14 @@ impl LoopEvent {
             LoopEvent::Wake
             | LoopEvent::Same
             | LoopEvent::Progress(..)
-            | LoopEvent::Connected(_) => true,
+            | LoopEvent::Connected(..) => true,
             LoopEvent::Done(..) | LoopEvent::SetUp(..) => false,
         }
     }
 
     fn looks_at_orders(&self) -> bool {
         match self {
-            LoopEvent::Connected(_) => true,
+            LoopEvent::Connected(..) => true,
             LoopEvent::Wake
             | LoopEvent::Same
             | LoopEvent::Progress(..)
@@ -102,6 +102,8 @@ pub struct ClusterLoop {
     /// Turns to ask members for it.
     pub(super) asking: Arc<Semaphore>,
     pub(super) inbox: mpsc::Sender<LoopEvent>,
+    /// Nodes that may lack orders which are on record: they have come back, or their queues were full.
+    pub(super) owed: BTreeSet<String>,
     pub(super) told: Told,
     pub(super) paced: BTreeMap<String, Pace>,
     /// Whether something is done about nodes that fall silent.
@@ -129,15 +131,10 @@ pub struct ClusterLoop {
 
 /// Starts the loop of a cluster unless it runs.
 pub fn start(shared: &Arc<Shared>, cluster: &str) {
-    match shared.has_loop(cluster) {
-        true => shared.wake(cluster),
-        false => begin(shared, cluster),
-    }
-}
-
-fn begin(shared: &Arc<Shared>, cluster: &str) {
     let (inbox, events) = mpsc::channel(INBOX);
-    shared.register(cluster, inbox.clone());
+    if !shared.register(cluster, inbox.clone()) {
+        return shared.wake(cluster);
+    }
     let run = ClusterLoop::new(shared, cluster, inbox).run(events);
     shared.spawn(outlive(Arc::clone(shared), cluster.to_owned(), run));
 }
@@ -147,7 +144,7 @@ async fn outlive(shared: Arc<Shared>, cluster: String, run: impl Future<Output =
     if !panics::ends(run).await {
         tracing::error!(%cluster, "the cluster's loop panicked, and begins anew: please report it");
         tokio::time::sleep(AFTER_PANIC).await;
-        begin(&shared, &cluster);
+        start(&shared, &cluster);
     }
 }
 
@@ -166,6 +163,7 @@ impl ClusterLoop {
             given: Vec::new(),
             asking: Arc::new(Semaphore::new(ASKED_AT_ONCE as usize)),
             inbox,
+            owed: BTreeSet::new(),
             told: Told::default(),
             paced: BTreeMap::new(),
             closely: false,
@@ -294,13 +292,14 @@ impl ClusterLoop {
         }
         let outcome = match event {
             LoopEvent::Wake | LoopEvent::Same => Ok(()),
-            LoopEvent::Connected(node) => {
+            LoopEvent::Connected(node, _share) => {
                 self.paced.remove(&node);
                 // A session counts its reports anew, and begins all of them after what has ended.
                 if let Some(ended) = self.ended.get_mut(&node) {
                     ended.report = 0;
                 }
-                self.redeliver(&node)
+                self.owed.insert(node);
+                Ok(())
             }
             LoopEvent::Progress(node, progress) => {
                 let noted = self.note_answered(&progress).await;

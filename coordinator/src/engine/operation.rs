@@ -4,9 +4,10 @@ use super::cluster;
 use super::orphans;
 use super::records::{ClusterRecord, OperationRecord, OperationState};
 use super::shared::{Shared, stored};
-use crate::store::{Key, Revision, Transaction};
+use crate::store::{Key, Revision, StoreError, Transaction};
 use quorate_proto::v1::{ApplyResponse, Problem};
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 /// What is asked for, by whom.
 pub struct Asked<'a> {
@@ -58,16 +59,33 @@ pub async fn begin(
         .audit(asked.caller, asked.kind, detail);
     // Also here, as an operation may end by being superseded.
     let transaction = super::results::forget_old(&shared.store, transaction)?;
-    let revision = shared.store.commit(transaction).await.map_err(stored)?;
-    let record = shared.wishes.know(record, revision).record;
-    if let Some(older) = older {
-        shared.watched.end(&older.id);
-    }
-    cluster::start(shared, &record.name);
+    let written = shared.store.submit(transaction).await.map_err(stored)?;
+    let (told, taken) = oneshot::channel();
+    let taking = take(Arc::clone(shared), written, record, older);
+    // Not in the call's own task: a caller that leaves does not take the commit back, and somebody has to start the loop.
+    shared.spawn(async move { drop(told.send(taking.await)) });
+    taken
+        .await
+        .unwrap_or_else(|_| Err(stored(StoreError::Closed)))?;
     Ok(ApplyResponse {
         operation: operation.id,
         nothing_to_do: false,
     })
+}
+
+async fn take(
+    shared: Arc<Shared>,
+    written: impl Future<Output = Result<Revision, StoreError>>,
+    record: ClusterRecord,
+    older: Option<OperationRecord>,
+) -> Result<(), Problem> {
+    let revision = written.await.map_err(stored)?;
+    let record = shared.wishes.know(record, revision).record;
+    if let Some(older) = older {
+        shared.watched.end(&older.id);
+    }
+    cluster::start(&shared, &record.name);
+    Ok(())
 }
 
 fn new(shared: &Shared, asked: &Asked<'_>, record: &ClusterRecord) -> OperationRecord {

@@ -154,17 +154,16 @@ impl ClusterLoop {
         Ok(())
     }
 
-    pub(super) fn redeliver(&mut self, node: &str) -> Result<(), Problem> {
-        let Some(durable) = self.durable()? else {
-            return Ok(());
-        };
-        for pending in durable.pending.values().filter(|p| p.on == node) {
+    /// For all at once: thousands may come back while each has an order. Who is away is owed its orders when it connects.
+    pub(super) fn redeliver(&mut self, view: &View) {
+        let mut owed = std::mem::take(&mut self.owed);
+        owed.retain(|node| view.agents.get(node).is_some_and(|it| it.connected));
+        for pending in view.pending.values().filter(|it| owed.contains(&it.on)) {
             // Agents refuse orders of an earlier run of the coordinator; the order is still the one on record.
             let mut order = pending.order.clone();
             order.epoch = self.shared.epoch;
-            self.send(node, &order, Vec::new());
+            self.send(&pending.on, &order, Vec::new());
         }
-        Ok(())
     }
 
     pub(super) async fn end_operation(

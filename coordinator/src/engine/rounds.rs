@@ -27,6 +27,7 @@ impl ClusterLoop {
             let Some(mut view) = looked else {
                 return Ok(());
             };
+            self.redeliver(&view);
             if self.note_nodes(&view).await?
                 || self.note_recalled(&view).await?
                 || self.note_formed(&view).await?

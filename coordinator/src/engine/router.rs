@@ -12,7 +12,7 @@ const DROPPABLE: usize = 4_096;
 pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
     while let Some(event) = events.recv().await {
         let (node, event) = match event {
-            AgentEvent::Connected(node) => (node.clone(), LoopEvent::Connected(node)),
+            AgentEvent::Connected(node, share) => (node.clone(), LoopEvent::Connected(node, share)),
             AgentEvent::Disconnected(node) | AgentEvent::Reported(node) => (node, LoopEvent::Wake),
             AgentEvent::Same(node) => (node, LoopEvent::Same),
             AgentEvent::Progress(node, progress) => {
@@ -54,7 +54,7 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
                     let _ = inbox.try_send(event);
                 }
             }
-            LoopEvent::Connected(_) | LoopEvent::Done(..) | LoopEvent::SetUp(..) => {
+            LoopEvent::Connected(..) | LoopEvent::Done(..) | LoopEvent::SetUp(..) => {
                 // Fails if the cluster was forgotten just now.
                 let _ = inbox.send(event).await;
             }

@@ -231,8 +231,14 @@ impl Shared {
 
     // ---- loops
 
-    pub fn register(&self, cluster: &str, inbox: mpsc::Sender<LoopEvent>) {
-        lock(&self.loops).insert(cluster.to_owned(), inbox);
+    /// False: another loop reads the cluster's inbox.
+    pub fn register(&self, cluster: &str, inbox: mpsc::Sender<LoopEvent>) -> bool {
+        let mut loops = lock(&self.loops);
+        let is_free = loops.get(cluster).is_none_or(mpsc::Sender::is_closed);
+        if is_free {
+            loops.insert(cluster.to_owned(), inbox);
+        }
+        is_free
     }
 
     /// Whether the cluster was forgotten, and so its loop is to end. Under the lock: whoever makes another of that name writes it
@@ -245,10 +251,6 @@ impl Shared {
             self.moves.forget(cluster);
         }
         gone
-    }
-
-    pub fn has_loop(&self, cluster: &str) -> bool {
-        lock(&self.loops).contains_key(cluster)
     }
 
     pub fn inbox(&self, cluster: &str) -> Option<mpsc::Sender<LoopEvent>> {

@@ -29,6 +29,7 @@ impl ArtifactChoice for NoArtifacts {
 mod beginning_anew;
 mod dying;
 mod founding;
+mod interrupted;
 mod keeping;
 mod panics;
 mod several;
@@ -320,7 +321,7 @@ async fn a_killed_engine_goes_on_from_the_store() {
         let engine = start(&world, &store);
         let events = world.state().events.clone().expect("events");
         for node in ["n1", "n2", "n3"] {
-            let back = AgentEvent::Connected(node.to_owned());
+            let back = AgentEvent::Connected(node.to_owned(), Default::default());
             events.send(back).await.expect("engine");
         }
         let record = end(&engine, &operation).await;
@@ -362,7 +363,7 @@ async fn a_pause_of_before_a_restart_ends() {
     store.commit(put).await.expect("written");
     let engine = start(&world, &store);
     let events = world.state().events.clone().expect("events");
-    let back = AgentEvent::Connected("n1".to_owned());
+    let back = AgentEvent::Connected("n1".to_owned(), Default::default());
     events.send(back).await.expect("engine");
     assert_eq!(end(&engine, &operation).await.state.word(), "done");
 }

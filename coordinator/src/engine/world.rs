@@ -64,6 +64,8 @@ pub struct Node {
     isolation: Option<Isolation>,
     /// Its agent is older than the coordinator.
     pub old: bool,
+    /// So many orders find its queue full.
+    pub no_room: u32,
     /// A drill has it down.
     pub down: bool,
 }
@@ -345,6 +347,12 @@ impl Agents for World {
         let Some(coordinator_message::Message::Delivery(delivery)) = message.message else {
             return Ok(());
         };
+        if let Some(node) = self.state().nodes.get_mut(name)
+            && node.no_room > 0
+        {
+            node.no_room -= 1;
+            return Err(Problem::new("agent-away", "its queue is full"));
+        }
         if let (Some(order), Some(world)) = (delivery.order, self.me.upgrade()) {
             tokio::spawn(world.carry_out(name.to_owned(), order));
         }

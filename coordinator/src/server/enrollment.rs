@@ -2,14 +2,17 @@
 
 use super::connection::Peer;
 use super::status::to_status;
+use super::to_the_end;
 use crate::authority::Authority;
 use crate::sessions::{NodeView, Sessions};
 use quorate_proto::v1::enrollment_server::Enrollment;
-use quorate_proto::v1::{EnrollRequest, EnrollResponse};
+use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use tonic::{Request, Response, Status};
 
+#[derive(Clone)]
 pub struct EnrollmentService {
     authority: Arc<Authority>,
     sessions: Arc<Sessions>,
@@ -22,6 +25,27 @@ impl EnrollmentService {
             sessions,
         }
     }
+
+    async fn admit(
+        self,
+        peer: SocketAddr,
+        request: EnrollRequest,
+    ) -> Result<EnrollResponse, Problem> {
+        let alive = |node: &NodeView| node.is_alive(Instant::now());
+        let connected = self.sessions.look(&request.node_name, alive);
+        let enrolled = self
+            .authority
+            .enroll(peer.ip(), &request, connected.unwrap_or_default())
+            .await?;
+        if let Some(old) = &enrolled.replaced {
+            self.sessions
+                .revoke(old, "another machine has taken this name")
+                .await;
+        }
+        let node = &enrolled.response;
+        tracing::info!(node = node.node_name, id = node.node_id, %peer, "enrolled a node");
+        Ok(enrolled.response)
+    }
 }
 
 #[tonic::async_trait]
@@ -32,21 +56,7 @@ impl Enrollment for EnrollmentService {
     ) -> Result<Response<EnrollResponse>, Status> {
         let peer = request.extensions().get::<Peer>();
         let peer = peer.ok_or_else(|| Status::internal("no peer"))?.address;
-        let request = request.get_ref();
-        let alive = |node: &NodeView| node.is_alive(Instant::now());
-        let connected = self.sessions.look(&request.node_name, alive);
-        let enrolled = self
-            .authority
-            .enroll(peer.ip(), request, connected.unwrap_or_default())
-            .await
-            .map_err(to_status)?;
-        if let Some(old) = &enrolled.replaced {
-            self.sessions
-                .revoke(old, "another machine has taken this name")
-                .await;
-        }
-        let node = &enrolled.response;
-        tracing::info!(node = node.node_name, id = node.node_id, %peer, "enrolled a node");
-        Ok(Response::new(enrolled.response))
+        let enrolled = to_the_end(self.clone().admit(peer, request.into_inner()));
+        enrolled.await.map(Response::new).map_err(to_status)
     }
 }

@@ -8,9 +8,9 @@ mod snapshots;
 mod tokens;
 mod users;
 
-use super::Parts;
 use super::agent::caller;
 use super::status::to_status;
+use super::{Parts, to_the_end};
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use std::pin::Pin;
@@ -71,7 +71,8 @@ impl Operator for OperatorService {
 
     async fn revoke_node(&self, request: Request<RevokeNodeRequest>) -> Answer<RevokeNodeResponse> {
         let (who, request) = open(request)?;
-        answer(nodes::revoke(&self.parts, &who, &request).await)
+        let parts = self.parts.clone();
+        answer(to_the_end(async move { nodes::revoke(&parts, &who, &request).await }).await)
     }
 
     async fn plan(&self, request: Request<PlanRequest>) -> Answer<PlanResponse> {
@@ -172,7 +173,8 @@ impl Operator for OperatorService {
 
     async fn revoke_user(&self, request: Request<RevokeUserRequest>) -> Answer<RevokeUserResponse> {
         let (who, request) = open(request)?;
-        answer(users::revoke(&self.parts, &who, &request).await)
+        let parts = self.parts.clone();
+        answer(to_the_end(async move { users::revoke(&parts, &who, &request).await }).await)
     }
 
     async fn list_certificates(

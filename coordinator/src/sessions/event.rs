@@ -17,6 +17,7 @@ pub struct Node {
 pub enum Event {
     Connected {
         node: Node,
+        share: Share,
     },
     /// `clean`: the agent said goodbye. Anything else counts as lost.
     Disconnected {

@@ -1,4 +1,4 @@
-//! How much of one agent's results may wait for the engine. The queues there are everybody's, and count messages, not bytes.
+//! How much of one agent's results and new sessions may wait for the engine. The queues there are everybody's, and count messages, not bytes.
 
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ pub(super) const RESULTS: usize = 256;
 #[derive(Clone)]
 pub(super) struct Quota(Arc<Semaphore>);
 
-/// Goes along with a result, and is given back when that has been dealt with.
+/// Goes along with an event, and is given back when that has been dealt with.
 #[derive(Debug, Default)]
 pub struct Share {
     _bytes: Option<OwnedSemaphorePermit>,

@@ -15,7 +15,7 @@ fn peer() -> SocketAddr {
 async fn open(sessions: &Sessions, node: Node) -> (Session, Outbox) {
     let (sender, messages) = outbox();
     let session = sessions.open(node, Hello::default(), peer(), sender).await;
-    (session, messages)
+    (session.expect("a session"), messages)
 }
 
 fn message(id: usize) -> CoordinatorMessage {
@@ -74,6 +74,20 @@ async fn an_agent_that_does_not_read_fills_its_own_queue_only() {
         sessions.send("n2", message(0)),
         Err(SendError::NotConnected)
     );
+}
+
+#[tokio::test]
+async fn an_agent_that_begins_session_upon_session_uses_up_its_own_quota_only() {
+    let (sessions, mut events) = Sessions::new();
+    for _ in 0..quota::RESULTS {
+        open(&sessions, node("a")).await;
+    }
+    let another = |node| sessions.open(node, Hello::default(), peer(), outbox().0);
+    assert!(another(node("a")).await.is_none());
+    let name = "n2".to_owned();
+    assert!(another(Node { name, ..node("b") }).await.is_some());
+    drop(events.recv().await);
+    assert!(another(node("a")).await.is_some());
 }
 
 #[tokio::test]

@@ -130,7 +130,7 @@ impl World {
             sessions.views.insert(name.to_owned(), view);
             (number, sessions.events.clone()?)
         };
-        let connected = AgentEvent::Connected(name.to_owned());
+        let connected = AgentEvent::Connected(name.to_owned(), Share::default());
         events.send(connected).await.ok()?;
         Some((number, reader))
     }

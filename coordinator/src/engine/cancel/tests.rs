@@ -94,7 +94,7 @@ async fn a_machine_that_does_not_come_is_waited_for_no_more() {
     // It comes after all, and is asked for nothing new.
     world.state().nodes.get_mut("n4").expect("n4").alive = true;
     let events = world.state().events.clone().expect("events");
-    let back = AgentEvent::Connected("n4".to_owned());
+    let back = AgentEvent::Connected("n4".to_owned(), Default::default());
     events.send(back).await.expect("engine");
     tokio::time::sleep(QUIET).await;
     assert!(!ordered(&world, "n4", "prepare-member"));

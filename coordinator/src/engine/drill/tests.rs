@@ -157,7 +157,7 @@ async fn ends_after_the_coordinator_is_killed() {
         let engine = start(&world, &store);
         let events = world.state().events.clone().expect("events");
         for node in ALL {
-            let back = AgentEvent::Connected(node.to_owned());
+            let back = AgentEvent::Connected(node.to_owned(), Default::default());
             events.send(back).await.expect("a router");
         }
         let record = end(&engine, &operation).await;

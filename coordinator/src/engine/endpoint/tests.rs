@@ -138,7 +138,7 @@ async fn moves_to_the_load_balancer_and_drops_the_old_name_last() {
 async fn connected(world: &World, nodes: &[&str]) {
     let events = world.state().events.clone().expect("events");
     for node in nodes {
-        let back = AgentEvent::Connected((*node).to_owned());
+        let back = AgentEvent::Connected((*node).to_owned(), Default::default());
         events.send(back).await.expect("engine");
     }
 }

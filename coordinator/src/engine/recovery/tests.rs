@@ -373,7 +373,7 @@ async fn the_coordinator_dies_after_every_order() {
         let engine = start(&world, &store);
         let events = world.state().events.clone().expect("events");
         for node in ["n4", "n5"] {
-            let back = AgentEvent::Connected(node.to_owned());
+            let back = AgentEvent::Connected(node.to_owned(), Default::default());
             events.send(back).await.expect("engine");
         }
         done(&engine, &begun).await;

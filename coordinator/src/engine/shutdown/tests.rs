@@ -134,7 +134,7 @@ async fn goes_on_after_the_coordinator_is_killed() {
             engine = start(&world, &store);
             let events = world.state().events.clone().expect("events");
             for node in ["n1", "n2", "n3", "lb"] {
-                let back = AgentEvent::Connected(node.to_owned());
+                let back = AgentEvent::Connected(node.to_owned(), Default::default());
                 events.send(back).await.expect("a router");
             }
             done(&engine, &operation).await;

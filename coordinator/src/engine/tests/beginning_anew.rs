@@ -80,7 +80,10 @@ async fn a_cluster_is_torn_down_and_formed_anew_of_the_same_machines() {
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
         forgotten(&engine, true).await;
         assert_eq!(resets(&world), ["lb", "n1", "n2", "n3"]);
-        assert!(!engine.shared.has_loop("c"), "its loop has ended with it");
+        assert!(
+            engine.shared.inbox("c").is_none(),
+            "its loop has ended with it"
+        );
         let mut state = world.state();
         state.done.clear();
         state.members.clear();

@@ -23,7 +23,7 @@ fn mute(world: &World, node: &str, muted: bool) {
 async fn comes_back(world: &World, node: &str) {
     mute(world, node, false);
     let events = world.state().events.clone().expect("events");
-    let back = AgentEvent::Connected(node.to_owned());
+    let back = AgentEvent::Connected(node.to_owned(), Default::default());
     events.send(back).await.expect("engine");
 }
 

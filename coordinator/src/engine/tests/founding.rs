@@ -91,7 +91,7 @@ async fn who_is_away_meanwhile_is_reset_only_of_what_is_the_clusters() {
         }
         n3_lives(true);
         let events = world.state().events.clone().expect("events");
-        let back = AgentEvent::Connected("n3".to_owned());
+        let back = AgentEvent::Connected("n3".to_owned(), Default::default());
         events.send(back).await.expect("engine");
         let record = end(&engine, &operation).await;
         assert_eq!(record.state.word(), "done", "{:?}", record.problem);

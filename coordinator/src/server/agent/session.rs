@@ -65,7 +65,7 @@ async fn begin(
     }
     // The first message, before the engine can send any.
     let _ = outbox.try_send(Box::new(welcome(parts)));
-    Some(parts.sessions.open(node, hello, address, outbox).await)
+    parts.sessions.open(node, hello, address, outbox).await
 }
 
 fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Result<Hello, Problem> {

@@ -196,7 +196,7 @@ async fn a_killed_engine_ends_the_removal() {
         let engine = start(&world, &store);
         let events = world.state().events.clone().expect("events");
         for node in ["n1", "n2", "n3", "n4", "lb"] {
-            let back = AgentEvent::Connected(node.to_owned());
+            let back = AgentEvent::Connected(node.to_owned(), Default::default());
             events.send(back).await.expect("engine");
         }
         done(&engine, &operation).await;

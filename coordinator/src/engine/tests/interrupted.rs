@@ -1,0 +1,33 @@
+//! What was written goes on, though a caller has left or an agent is slow to read.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn an_apply_whose_caller_left_during_the_commit_is_carried_out() {
+    let world = World::new(&["n1"]);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    tokio::select! {
+        biased;
+        _ = apply(&engine, file(1, false)) => panic!("it was not cut short"),
+        () = std::future::ready(()) => {}
+    }
+    let operation = loop {
+        match engine.shared.cluster("c").expect("store") {
+            Some(record) => break record.operation.expect("under way"),
+            None => tokio::task::yield_now().await,
+        }
+    };
+    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_order_that_found_no_room_is_sent_again_in_the_same_session() {
+    let world = World::new(&["n1"]);
+    world.state().nodes.get_mut("n1").expect("node").no_room = 3;
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
+    let ended = end(&engine, &operation).await;
+    assert_eq!(ended.state.word(), "done");
+    let took_ms = ended.finished_ms - ended.started_ms;
+    assert!(took_ms < 30_000, "it waited to be overdue: {took_ms} ms");
+}
