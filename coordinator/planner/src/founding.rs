@@ -36,6 +36,12 @@ pub fn joiner(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     intent.members().find(joined).map(|it| it.name.clone())
 }
 
+/// Who holds the slot to form the cluster.
+pub fn at_it(facts: &Facts) -> Option<NodeName> {
+    let change = facts.change.as_ref()?;
+    (change.kind == ChangeKind::Found).then(|| change.node.clone())
+}
+
 /// The only voter, while Kubernetes' first objects may be missing: nobody else would make them. Until then others may learn, and
 /// get no vote.
 pub fn unfinished(facts: &Facts, intent: &Intent) -> Option<NodeName> {

@@ -302,10 +302,9 @@ fn outcome(
     if work.any(of_file) {
         return Outcome::Working;
     }
-    // All others wait for it, also a learner that holds the slot.
-    if let Some(founder) =
-        founding::unfinished(facts, intent).filter(|it| facts.failed(it).is_some())
-    {
+    // All others wait for it, whether it holds the slot or a learner does.
+    let founder = founding::at_it(facts).or_else(|| founding::unfinished(facts, intent));
+    if let Some(founder) = founder.filter(|it| facts.failed(it).is_some()) {
         return Outcome::Stuck(vec![founder]);
     }
     if facts.change.is_some() {

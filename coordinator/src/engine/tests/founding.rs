@@ -39,6 +39,19 @@ async fn formed() -> (Arc<World>, Arc<Store>, ClusterRecord) {
     (world, store, record)
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_founder_that_keeps_failing_ends_the_operation_with_its_error() {
+    let world = World::new(&["n1"]);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    world.state().refused.insert("init");
+    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
+    let problem = end(&engine, &operation).await.problem.expect("failed");
+    assert_eq!(problem.code, "operation-failed", "{problem}");
+    world.state().refused.clear();
+    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
+    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+}
+
 /// Others that hold certificates of the lost authorities begin anew too: nobody would talk to them.
 #[tokio::test(start_paused = true)]
 async fn a_founder_that_comes_back_empty_forms_the_cluster_after_all() {
