@@ -291,7 +291,9 @@ async fn host_dies(world: &Arc<World>, name: &str, lasts: Duration, empty: bool,
     }
     world.power_off(name);
     tokio::time::sleep(lasts).await;
-    if empty && !is_voter(&world.lock(), name) {
+    // An operator may have put a new machine in its place meanwhile.
+    let is_off = world.lock().machines.get(name).is_some_and(|it| !it.alive);
+    if empty && is_off && !is_voter(&world.lock(), name) {
         world.reinstall(name);
     }
     world.power_on(name);

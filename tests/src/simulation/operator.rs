@@ -81,7 +81,7 @@ impl Wish {
                 match engine.recover(WHO, request).await {
                     // They have left with an operation whose answer was lost.
                     Err(problem) if problem.code == "not-found-node" => {
-                        return Ok(Asked::NothingToDo);
+                        return under_way(engine).await;
                     }
                     // The old coordinator has come to its end after the backup.
                     Err(problem) if problem.code == "refused-quorum" && world.are_out(gone) => {
@@ -134,6 +134,14 @@ impl Wish {
             ..RemovalRequest::default()
         }
     }
+}
+
+/// What is left of an operation whose answer was lost.
+async fn under_way(engine: &Engine) -> Result<Asked, Problem> {
+    let request = ListOperationsRequest::default();
+    let listed = engine.list_operations(WHO, request).await?.operations;
+    let running = listed.into_iter().find(|it| it.state == "running");
+    Ok(running.map_or(Asked::NothingToDo, |it| Asked::Operation(it.id)))
 }
 
 fn removal_of(node: usize) -> String {
