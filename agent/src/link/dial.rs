@@ -3,14 +3,14 @@
 use super::failure::Failure;
 use crate::identity::AgentIdentity;
 use hyper_util::rt::TokioIo;
-use quorate_pki::{Hot, TlsMaterial};
+use quorate_pki::{Hot, PkiError, TlsMaterial};
 use quorate_proto::limits::{KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS};
 use quorate_proto::token::parse_endpoint;
 use quorate_proto::v1::Problem;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::AsyncBufReadExt;
 use tokio::net::TcpStream;
@@ -24,15 +24,31 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub struct Dialer {
     material: Arc<Hot<TlsMaterial>>,
+    last: Arc<Mutex<Option<Made>>>,
 }
+
+/// A configuration, and of what: reading keys and certificates is a fifth of a handshake.
+type Made = (Arc<TlsMaterial>, ClientConfig);
 
 impl Dialer {
     pub fn new(material: Arc<Hot<TlsMaterial>>) -> Self {
-        Dialer { material }
+        let last = Arc::default();
+        Dialer { material, last }
+    }
+
+    fn config(&self) -> Result<ClientConfig, PkiError> {
+        let material = self.material.load();
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let config = match last.take() {
+            Some((of, config)) if Arc::ptr_eq(&of, &material) => config,
+            Some(_) | None => quorate_pki::client_config(&material)?,
+        };
+        *last = Some((material, config.clone()));
+        Ok(config)
     }
 
     pub async fn channel(&self, endpoint: &str) -> Result<Channel, Failure> {
-        let config = quorate_pki::client_config(&self.material.load()).map_err(|error| {
+        let config = self.config().map_err(|error| {
             Problem::new("identity-broken", "the agent's certificate cannot be used")
                 .because(error.to_string())
                 .next("enrol again: quorate-agent enroll --force TOKEN")
@@ -101,6 +117,21 @@ pub async fn beside(identity: &AgentIdentity) -> Result<(String, Channel), Failu
 mod tests {
     use super::*;
     use crate::testing::{Answers, Coordinator, agent_identity, authority};
+
+    #[tokio::test]
+    async fn each_dial_shows_the_certificate_of_its_moment() {
+        let ours = Arc::new(authority());
+        let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
+        let endpoint = &coordinator.endpoint;
+        let own = agent_identity(&ours, "n1", &[endpoint]).material;
+        let material = Arc::new(Hot::new(own));
+        let dialer = Dialer::new(Arc::clone(&material));
+        dialer.channel(endpoint).await.expect("let in");
+        let mut foreign = agent_identity(&authority(), "n1", &[endpoint]).material;
+        foreign.ca_bundle_pem = ours.cert_pem().to_owned();
+        material.swap(foreign);
+        dialer.channel(endpoint).await.expect_err("refused");
+    }
 
     #[tokio::test]
     async fn a_certificate_that_is_refused_is_told_with_the_way_back() {
