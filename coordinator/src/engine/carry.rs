@@ -2,6 +2,7 @@
 
 use super::cluster::ClusterLoop;
 use super::lower::{self, Ground};
+use super::newcomer::Twins;
 use super::records::*;
 use super::shared::stored;
 use super::view::View;
@@ -39,8 +40,17 @@ impl<'a> Carrier<'a> {
 
     /// What [`Carrier::side`] has collected.
     pub async fn send_all(&mut self) -> Result<(), Problem> {
-        let newcomers = std::mem::take(&mut self.newcomers);
-        self.examine(&newcomers);
+        let twins = Twins::among(&self.view.agents);
+        self.send_collected().await?;
+        // The first are on their way while the orders of others are made.
+        for some in std::mem::take(&mut self.newcomers).chunks(ORDERS_TOGETHER) {
+            self.examine(some, &twins);
+            self.send_collected().await?;
+        }
+        Ok(())
+    }
+
+    async fn send_collected(&mut self) -> Result<(), Problem> {
         let orders = std::mem::take(&mut self.orders);
         for some in orders.chunks(ORDERS_TOGETHER) {
             let sent = self
@@ -292,10 +302,11 @@ impl<'a> Carrier<'a> {
 
     pub fn ground<T>(&self, make: impl FnOnce(&Ground<'_>) -> T) -> T {
         let artifacts = &self.state.shared.artifacts;
-        let agents = &self.state.shared.agents;
+        let agents = &self.view.agents;
         let choose = |spec: &crate::spec::Spec, node: &crate::spec::SpecNode| {
-            let agent = agents.get(&node.config.name).unwrap_or_default();
-            artifacts.choose(&wants::needs(spec, node, agent.architecture()))
+            let agent = agents.get(&node.config.name);
+            let architecture = agent.map_or("", |it| it.architecture());
+            artifacts.choose(&wants::needs(spec, node, architecture))
         };
         let ahead = |node: &str| {
             agents

@@ -27,8 +27,7 @@ const NO_MACHINE_ID: [&str; 2] = ["", "uninitialized"];
 
 impl<'a> Carrier<'a> {
     /// Members try the newcomers' ports first, if there are any members.
-    pub(super) fn examine(&mut self, newcomers: &[NodeName]) {
-        let twins = Twins::among(&self.view.agents);
+    pub(super) fn examine(&mut self, newcomers: &[NodeName], twins: &Twins<'_>) {
         let step = |node: &NodeName| SideStep::Preflight { node: node.clone() };
         for nodes in newcomers.chunks(TRIED_TOGETHER) {
             let asks = self.asks(nodes);

@@ -34,7 +34,8 @@ pub struct Considered {
     pub intent: Intent,
     pub now: Time,
     pub refusals: Vec<Problem>,
-    pub warnings: Vec<String>,
+    /// What the file changes, and the cluster keeps as it is.
+    pub kept: Vec<String>,
 }
 
 pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Problem> {
@@ -53,9 +54,17 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
         intent,
         now,
         refusals,
-        warnings,
+        kept,
         ..
     } = &considered;
+    let mut warnings = warnings(&record.spec, facts);
+    warnings.extend_from_slice(kept);
+    warnings.extend(unfit::warnings(&*shared.artifacts, &record.spec, |node| {
+        let name = &node.config.name;
+        let known = intent.node(&NodeName(name.clone()))?;
+        let agent = shared.agents.get(name)?;
+        (!side::joined(facts, known)).then(|| agent.architecture().to_owned())
+    }));
     let outcome = round::next(facts, intent, *now).outcome;
     let stages = predict::unroll(facts, intent, *now);
     let before = facts.members().iter().filter(|m| !m.learner).count();
@@ -66,7 +75,7 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
             .iter()
             .map(|stage| wire_stage(stage, record))
             .collect(),
-        warnings: warnings.clone(),
+        warnings,
         refusals: refusals.clone(),
         quorum: quorum_effects(before, &stages),
         zones: zone_effects(&record.spec),
@@ -114,14 +123,6 @@ pub fn consider(
     let now = Time(shared.now_ms());
     let facts = current_facts(shared, &record, &intent, now)?;
     refusals.extend(unreachable(&facts, &record.spec, &known_nodes));
-    let mut warnings = warnings(&record.spec, &facts);
-    warnings.extend(kept.unwrap_or_default());
-    warnings.extend(unfit::warnings(&*shared.artifacts, &record.spec, |node| {
-        let name = &node.config.name;
-        let known = intent.node(&NodeName(name.clone()))?;
-        let agent = shared.agents.get(name)?;
-        (!side::joined(&facts, known)).then(|| agent.architecture().to_owned())
-    }));
     Ok(Ok(Considered {
         record,
         unchanged,
@@ -129,7 +130,7 @@ pub fn consider(
         intent,
         now,
         refusals,
-        warnings,
+        kept: kept.unwrap_or_default(),
     }))
 }
 

@@ -10,11 +10,17 @@ use quorate_planner::intent::{
 use quorate_proto::kubeadm::first_service;
 use quorate_proto::v1::Endpoint;
 use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 
 pub fn intent(record: &ClusterRecord) -> Intent {
     let spec = &record.spec;
     let kubeadm = spec.is_kubeadm();
+    let mut alike = Alike {
+        cluster: to_raw_value(&spec.cluster).unwrap_or_default(),
+        installs: BTreeMap::new(),
+    };
     Intent {
         distribution: if kubeadm {
             Distribution::Kubeadm
@@ -30,7 +36,7 @@ pub fn intent(record: &ClusterRecord) -> Intent {
         nodes: spec
             .nodes
             .iter()
-            .map(|node| node_intent(record, node))
+            .map(|node| node_intent(record, node, &mut alike))
             .collect(),
         manifests: (kubeadm && !spec.manifests.is_empty())
             .then(|| digest(&spec.manifests))
@@ -71,10 +77,30 @@ pub fn endpoint(address: &Address) -> Endpoint {
     }
 }
 
-fn node_intent(record: &ClusterRecord, node: &SpecNode) -> NodeIntent {
+/// What is the same for thousands of nodes, and most of what their digests are made of.
+struct Alike {
+    cluster: Box<RawValue>,
+    /// By the roles.
+    installs: BTreeMap<(bool, bool, bool), Digest>,
+}
+
+fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut Alike) -> NodeIntent {
     let (spec, config) = (&record.spec, &node.config);
     let balancer = config.load_balancer;
     let listens = balancer.then_some((spec.stats_port, &spec.frontends));
+    let roles = (config.member, config.worker, balancer);
+    let install = alike.installs.entry(roles).or_insert_with(|| {
+        let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
+        let packages = packages(spec, node);
+        digest(&(
+            distribution,
+            version,
+            roles,
+            packages,
+            &spec.containerd,
+            &spec.apt,
+        ))
+    });
     NodeIntent {
         name: NodeName(config.name.clone()),
         address: config.address.clone(),
@@ -85,15 +111,8 @@ fn node_intent(record: &ClusterRecord, node: &SpecNode) -> NodeIntent {
         zone: (!config.zone.is_empty()).then(|| config.zone.clone()),
         wants: Wants {
             // Another cluster of the same file finds the machine as the first one left it.
-            preflight: digest(&(&record.id, &spec.cluster, config, listens)),
-            install: digest(&(
-                &spec.cluster.distribution,
-                &spec.cluster.version,
-                (config.member, config.worker, config.load_balancer),
-                packages(spec, node),
-                &spec.containerd,
-                &spec.apt,
-            )),
+            preflight: digest(&(&record.id, &alike.cluster, config, listens)),
+            install: install.clone(),
             configure: configure_digest(record, node),
         },
     }

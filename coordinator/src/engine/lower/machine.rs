@@ -8,7 +8,7 @@ use crate::spec::SpecNode;
 use quorate_planner::intent::NodeName;
 use quorate_planner::side;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Install, NodeConfig, OwnPort, Preflight};
+use quorate_proto::v1::{ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
 use std::collections::BTreeSet;
 
 impl Ground<'_> {
@@ -27,7 +27,7 @@ impl Ground<'_> {
                 // Whoever goes need not be reached, and may be dead.
                 .filter(|peer| !self.intent.is_leaving(&NodeName(peer.node.clone())))
                 .collect(),
-            wanted_packages: self.packages(node),
+            wanted_packages: self.packages(node, &artifacts),
             // The time of day, which the engine's own clock may have lost: it does not follow when that is set.
             coordinator_unix_ms: clock::unix_ms(),
             clock_ahead_ms: (self.clock_ahead_ms)(&node.config.name),
@@ -73,13 +73,10 @@ impl Ground<'_> {
     }
 
     /// Kubernetes' own too, where they come as packages and not as bare programs.
-    fn packages(&self, node: &SpecNode) -> Vec<String> {
+    fn packages(&self, node: &SpecNode, artifacts: &[ArtifactRef]) -> Vec<String> {
         let spec = &self.record.spec;
         let mut packages = wants::packages(spec, node);
-        let packaged = |name: &str| {
-            let artifacts = (self.artifacts)(spec, node);
-            artifacts.iter().any(|artifact| artifact.package == name)
-        };
+        let packaged = |name: &str| artifacts.iter().any(|artifact| artifact.package == name);
         let kubernetes = spec.is_kubeadm() && (node.config.member || node.config.worker);
         if kubernetes && (spec.apt.is_some() || packaged(wants::PROGRAMS[0])) {
             packages.extend(wants::PROGRAMS);
@@ -97,7 +94,7 @@ impl Ground<'_> {
         }
         Action::Install(Install {
             digest: digest.to_owned(),
-            packages: self.packages(node),
+            packages: self.packages(node, &artifacts),
             artifacts,
             apt: spec.apt.clone(),
             hold: spec.hold,
