@@ -12,7 +12,7 @@ use crate::engine::choices::Choices;
 use crate::engine::{Engine, bridge};
 use crate::files::hostname;
 use crate::metrics;
-use crate::server::{self, Parts};
+use crate::server::{self, AgentsThread, Parts};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
 use crate::tenure::Tenure;
@@ -23,6 +23,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +45,7 @@ pub struct Daemon {
     /// Cancelled when it is to stop, and also when a listener has ended by itself.
     shutdown: CancellationToken,
     tasks: TaskTracker,
+    _agents: AgentsThread,
 }
 
 struct Listeners {
@@ -86,7 +88,12 @@ impl Daemon {
         let state = &config.state_dir;
         // First, so that agents wait for the store instead of being refused and backing off. That it is locked says more than that the
         // port is taken, so an error here is told later.
-        let session_listener = listen(config.listen);
+        let agents = AgentsThread::start();
+        let agents = agents.map_err(|error| Problem::new("runtime-failed", error.to_string()))?;
+        let session_listener = {
+            let _there = agents.runtime.enter();
+            listen(config.listen)
+        };
         let store = Arc::new(Store::open(&state.join("store"))?);
         let names = server_names(&config.hosts()?, &hostname())?;
         let authority = Arc::new(Authority::open(state, names, Arc::clone(&store))?);
@@ -111,7 +118,7 @@ impl Daemon {
             Arc::new(Choices::new(Arc::clone(&artifacts), Arc::clone(&store))),
             epoch,
             VERSION,
-            bridge::events(events),
+            events,
         )?;
         if tenure.newer().is_some() {
             engine.stop();
@@ -132,10 +139,15 @@ impl Daemon {
             enrolment: enroll_listener,
             metrics,
         };
-        Daemon::serve(parts, &engine, listeners)
+        Daemon::serve(parts, &engine, listeners, agents)
     }
 
-    fn serve(parts: Parts, engine: &Arc<Engine>, listeners: Listeners) -> Result<Self, Problem> {
+    fn serve(
+        parts: Parts,
+        engine: &Arc<Engine>,
+        listeners: Listeners,
+        agents: AgentsThread,
+    ) -> Result<Self, Problem> {
         let Listeners {
             sessions,
             enrolment,
@@ -146,9 +158,10 @@ impl Daemon {
         let session_address = local(&sessions)?;
         let enroll_address = local(&enrolment)?;
         let metrics_address = metrics.as_ref().map(local).transpose()?;
-        let mutual = server::serve_mutual(parts.clone(), sessions, shutdown.clone());
+        let mutual =
+            server::serve_mutual(parts.clone(), sessions, Handle::current(), shutdown.clone());
         let enroll = server::serve_enrollment(parts.clone(), enrolment, shutdown.clone());
-        tasks.spawn(until_end(mutual, shutdown.clone()));
+        tasks.spawn_on(until_end(mutual, shutdown.clone()), &agents.runtime);
         tasks.spawn(until_end(enroll, shutdown.clone()));
         if let Some(listener) = metrics {
             tasks.spawn(metrics::serve(parts.clone(), listener, shutdown.clone()));
@@ -167,6 +180,7 @@ impl Daemon {
             metrics_address,
             shutdown,
             tasks,
+            _agents: agents,
         })
     }
 

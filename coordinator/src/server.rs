@@ -1,7 +1,7 @@
 //! The two listeners and what they serve.
 //!
 //! - `gate`, `listener`, `connection`: from a TCP connection to one with a verified identity; `http2`: its calls;
-//!   `authorize`: the one table of who may call what; `status`: problems on the wire.
+//!   `authorize`: the one table of who may call what; `status`: problems on the wire; `thread`: where agents are served.
 //! - `agent`, `enrollment`, `operator`: the services.
 
 mod agent;
@@ -13,12 +13,14 @@ mod http2;
 pub(crate) mod listener;
 mod operator;
 mod status;
+mod thread;
 mod transfers;
 mod turns;
 
 pub use connection::{Caller, Peer};
 pub use listener::bind;
 pub use status::{problem, to_status};
+pub use thread::AgentsThread;
 
 use crate::artifacts::Artifacts;
 use crate::authority::Authority;
@@ -42,6 +44,7 @@ use quorate_proto::v1::operator_server::OperatorServer;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tower::Layer;
@@ -90,11 +93,23 @@ async fn to_the_end<T: Send + 'static>(
     ended.unwrap_or_else(|error| Err(Problem::new("internal", error.to_string())))
 }
 
-/// Serves agents and operators until `shutdown`, then until the calls under way have ended.
-pub async fn serve_mutual(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
+/// Serves agents and operators until `shutdown`, then until the calls under way have ended. Operators, whose calls may take
+/// a second of a processor, are served on `operators`.
+pub async fn serve_mutual(
+    parts: Parts,
+    listener: TcpListener,
+    operators: Handle,
+    shutdown: CancellationToken,
+) {
     let authority = Arc::clone(&parts.authority);
     let config = move || authority.mutual_config();
-    let incoming = listener::accept(listener, config, Limits::MUTUAL, shutdown.clone());
+    let incoming = listener::accept(
+        listener,
+        config,
+        Limits::MUTUAL,
+        operators,
+        shutdown.clone(),
+    );
     let authorize = Authorize::new(Arc::clone(&parts.authority), Arc::clone(&parts.tenure));
     let agent = AgentServer::new(AgentService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -110,7 +125,13 @@ pub async fn serve_mutual(parts: Parts, listener: TcpListener, shutdown: Cancell
 pub async fn serve_enrollment(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
     let authority = Arc::clone(&parts.authority);
     let config = move || authority.enroll_config();
-    let incoming = listener::accept(listener, config, Limits::ENROLLMENT, shutdown.clone());
+    let incoming = listener::accept(
+        listener,
+        config,
+        Limits::ENROLLMENT,
+        Handle::current(),
+        shutdown.clone(),
+    );
     let authorize = Authorize::new(Arc::clone(&parts.authority), Arc::clone(&parts.tenure));
     let enrollment = EnrollmentServer::new(EnrollmentService::new(parts.authority, parts.sessions))
         .max_decoding_message_size(MAX_ENROLL_BYTES)

@@ -13,7 +13,7 @@ pub use view::NodeView;
 
 use lines::Heard;
 use prost::Message as _;
-use quorate_proto::limits::REPORT_AT_REST_MS;
+use quorate_proto::limits::{REPORT_AT_REST_MS, WATCHED_AT_REST_MS};
 use quorate_proto::v1::{
     CoordinatorMessage, Goodbye, Hello, NodeReport, OrderDone, OrderProgress, Pace,
     coordinator_message,
@@ -65,6 +65,8 @@ struct Live {
     /// Whether its cluster has ever given the node the duty to stop its pods when nobody hears it. None: that has not been said in
     /// this session, and there may be one from before.
     duty: Option<bool>,
+    /// It was told to report more often than anybody does at rest, or to look at somebody: that it has looked again is news too.
+    awaited: bool,
 }
 
 /// Held by the task that serves one agent's stream.
@@ -119,6 +121,7 @@ impl Sessions {
             outbox,
             ended: session.ended.clone(),
             duty: None,
+            awaited: false,
         };
         let view = NodeView::connected(&node, session.number, &hello, peer);
         let older = {
@@ -167,12 +170,15 @@ impl Sessions {
         awaited == Some(true)
     }
 
-    /// Keeps the report; the event only says that there is a new one, and may be dropped when the engine is behind.
+    /// Keeps the report; the event only says that there is a new one, and may be dropped when the engine is behind. At rest one that
+    /// says what was known wakes nobody: it is seen with the next look.
     pub fn report(&self, session: &Session, report: NodeReport) {
-        let news = self.with_current(session, |slot| slot.view.observed(report));
-        if let Some(news) = news {
+        let counts = self.with_current(session, |slot| {
+            slot.view.observed(report) || slot.live.as_ref().is_some_and(|it| it.awaited)
+        });
+        if counts == Some(true) {
             let node = session.node.clone();
-            let _ = self.events.try_send(Event::Report { node, news });
+            let _ = self.events.try_send(Event::Report { node });
         }
     }
 
@@ -222,7 +228,7 @@ impl Sessions {
         let mut nodes = self.lock();
         let live = nodes.get_mut(name).and_then(|slot| slot.live.as_mut());
         let live = live.ok_or(SendError::NotConnected)?;
-        let duty = match &message.message {
+        let (duty, awaited) = match &message.message {
             // Every session begins so, and each of thousands would answer it with a report.
             Some(coordinator_message::Message::Pace(pace))
                 if live.duty.is_none() && *pace == at_rest() =>
@@ -230,10 +236,11 @@ impl Sessions {
                 live.duty = Some(false);
                 return Ok(());
             }
-            Some(coordinator_message::Message::Pace(pace)) => {
-                Some(pace.isolation.is_some() || live.duty == Some(true))
-            }
-            Some(_) | None => live.duty,
+            Some(coordinator_message::Message::Pace(pace)) => (
+                Some(pace.isolation.is_some() || live.duty == Some(true)),
+                pace.report_ms < WATCHED_AT_REST_MS || !pace.suspects.is_empty(),
+            ),
+            Some(_) | None => (live.duty, live.awaited),
         };
         live.outbox
             .try_send(Box::new(message))
@@ -241,7 +248,7 @@ impl Sessions {
                 mpsc::error::TrySendError::Full(_) => SendError::Full,
                 mpsc::error::TrySendError::Closed(_) => SendError::NotConnected,
             })?;
-        live.duty = duty;
+        (live.duty, live.awaited) = (duty, awaited);
         Ok(())
     }
 

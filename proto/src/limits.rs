@@ -19,6 +19,8 @@ pub const HEARTBEAT_SECONDS: u32 = 15;
 pub const LOST_AFTER_SECONDS: u64 = 45;
 /// How often an agent observes and reports at rest.
 pub const REPORT_AT_REST_MS: u32 = 15_000;
+/// Members and load balancers: what somebody changes there by hand, or what has failed, is seen and mended that much later at most.
+pub const WATCHED_AT_REST_MS: u32 = 5_000;
 /// And while an operation runs on its cluster: decisions wait for observations, so these bound the pace of a join.
 pub const REPORT_AT_WORK_MS: u32 = 500;
 /// HTTP/2 keep-alive: a silent partition is noticed after interval plus timeout.

@@ -46,8 +46,6 @@ pub enum AgentEvent {
     Connected(String, Share),
     Disconnected(String),
     Reported(String),
-    /// It reported, and there is nothing new in it.
-    Same(String),
     Progress(String, OrderProgress),
     /// With the time when it came, in Unix milliseconds: compared with that of reports.
     Done(String, Box<OrderDone>, u64, Share),

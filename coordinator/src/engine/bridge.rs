@@ -9,10 +9,6 @@ use crate::store::{Kind, Prefix, Store};
 use quorate_proto::v1::{CoordinatorMessage, OrderDone, Problem};
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::sync::mpsc;
-
-/// Events on their way to the engine; sessions wait beyond it.
-const EVENTS: usize = 1_024;
 
 pub struct Bridge {
     sessions: Arc<Sessions>,
@@ -111,38 +107,29 @@ impl Agents for Bridge {
     }
 }
 
-/// Turns what sessions say into what the engine takes.
-pub fn events(mut from: mpsc::Receiver<Event>) -> mpsc::Receiver<AgentEvent> {
-    let (sender, receiver) = mpsc::channel(EVENTS);
-    tokio::spawn(async move {
-        while let Some(event) = from.recv().await {
-            let event = match event {
-                Event::Connected { node, share } => AgentEvent::Connected(node.name, share),
-                Event::Disconnected { node, .. } => AgentEvent::Disconnected(node.name),
-                Event::Report { node, news: true } => AgentEvent::Reported(node.name),
-                Event::Report { node, news: false } => AgentEvent::Same(node.name),
-                Event::Progress { node, progress } => AgentEvent::Progress(node.name, progress),
-                Event::Done {
-                    node,
-                    result,
-                    sealed,
+impl From<Event> for AgentEvent {
+    fn from(event: Event) -> Self {
+        match event {
+            Event::Connected { node, share } => AgentEvent::Connected(node.name, share),
+            Event::Disconnected { node, .. } => AgentEvent::Disconnected(node.name),
+            Event::Report { node } => AgentEvent::Reported(node.name),
+            Event::Progress { node, progress } => AgentEvent::Progress(node.name, progress),
+            Event::Done {
+                node,
+                result,
+                sealed,
+                report,
+                at,
+                share,
+            } => {
+                METERS.order_done(&result.id);
+                let done = OrderDone {
+                    result: Some(*result),
+                    sealed: sealed.0.to_vec(),
                     report,
-                    at,
-                    share,
-                } => {
-                    METERS.order_done(&result.id);
-                    let done = OrderDone {
-                        result: Some(*result),
-                        sealed: sealed.0.to_vec(),
-                        report,
-                    };
-                    AgentEvent::Done(node.name, Box::new(done), after(at), share)
-                }
-            };
-            if sender.send(event).await.is_err() {
-                return;
+                };
+                AgentEvent::Done(node.name, Box::new(done), after(at), share)
             }
         }
-    });
-    receiver
+    }
 }

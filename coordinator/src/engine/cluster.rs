@@ -44,8 +44,6 @@ const AFTER_PANIC: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub enum LoopEvent {
     Wake,
-    /// A node reported what it had reported before.
-    Same,
     Connected(String, Share),
     Progress(String, OrderProgress),
     /// With the time when it came, in Unix milliseconds.
@@ -58,10 +56,7 @@ impl LoopEvent {
     /// Whether the next round may come a moment later.
     fn may_wait(&self) -> bool {
         match self {
-            LoopEvent::Wake
-            | LoopEvent::Same
-            | LoopEvent::Progress(..)
-            | LoopEvent::Connected(..) => true,
+            LoopEvent::Wake | LoopEvent::Progress(..) | LoopEvent::Connected(..) => true,
             LoopEvent::Done(..) | LoopEvent::SetUp(..) => false,
         }
     }
@@ -70,7 +65,6 @@ impl LoopEvent {
         match self {
             LoopEvent::Connected(..) => true,
             LoopEvent::Wake
-            | LoopEvent::Same
             | LoopEvent::Progress(..)
             | LoopEvent::SetUp(..)
             | LoopEvent::Done(..) => false,
@@ -135,7 +129,7 @@ pub fn start(shared: &Arc<Shared>, cluster: &str) {
     if !shared.register(cluster, inbox.clone()) {
         return shared.wake(cluster);
     }
-    let run = ClusterLoop::new(shared, cluster, inbox).run(events);
+    let run = Box::pin(ClusterLoop::new(shared, cluster, inbox).run(events));
     shared.spawn(outlive(Arc::clone(shared), cluster.to_owned(), run));
 }
 
@@ -181,11 +175,12 @@ impl ClusterLoop {
         }
     }
 
+    /// What is needed for a moment only is boxed: there may be a thousand of these tasks, at rest.
     async fn run(mut self, mut events: mpsc::Receiver<LoopEvent>) {
         loop {
             let begun = Instant::now();
             self.thought = Duration::ZERO;
-            if let Err(problem) = self.rounds().await {
+            if let Err(problem) = Box::pin(self.rounds()).await {
                 tracing::error!(cluster = %self.cluster, "round failed: {problem}");
             }
             METERS.round(begun.elapsed());
@@ -229,7 +224,7 @@ impl ClusterLoop {
         let heeds_all = at_work || self.watches;
         let mut until = from + pause;
         loop {
-            let came = next(events, until, heeds_all).await;
+            let came = tokio::time::timeout_at(until, events.recv()).await;
             if came.is_ok() || heeds_all || until >= latest || !self.hears_all() {
                 return came;
             }
@@ -277,10 +272,10 @@ impl ClusterLoop {
     }
 
     async fn write_results(&mut self) {
-        if let Err(problem) = self.finish_all().await {
+        if let Err(problem) = Box::pin(self.finish_all()).await {
             tracing::error!(cluster = %self.cluster, "results were not written: {problem}");
         }
-        if let Err(problem) = self.begin_set_up().await {
+        if let Err(problem) = Box::pin(self.begin_set_up()).await {
             tracing::error!(cluster = %self.cluster, "joins did not begin: {problem}");
         }
     }
@@ -291,7 +286,7 @@ impl ClusterLoop {
             self.write_results().await;
         }
         let outcome = match event {
-            LoopEvent::Wake | LoopEvent::Same => Ok(()),
+            LoopEvent::Wake => Ok(()),
             LoopEvent::Connected(node, _share) => {
                 self.paced.remove(&node);
                 // A session counts its reports anew, and begins all of them after what has ended.
@@ -302,7 +297,7 @@ impl ClusterLoop {
                 Ok(())
             }
             LoopEvent::Progress(node, progress) => {
-                let noted = self.note_answered(&progress).await;
+                let noted = Box::pin(self.note_answered(&progress)).await;
                 noted.and(self.tell_progress(&node, progress))
             }
             LoopEvent::Done(node, done, at_ms, share) => {
@@ -321,20 +316,6 @@ impl ClusterLoop {
         };
         if let Err(problem) = outcome {
             tracing::error!(cluster = %self.cluster, "event failed: {problem}");
-        }
-    }
-}
-
-/// What is to be looked at. At rest a report that says what was known is none of that: it is seen with the next look.
-async fn next(
-    events: &mut mpsc::Receiver<LoopEvent>,
-    until: Instant,
-    heeds_all: bool,
-) -> Result<Option<LoopEvent>, Elapsed> {
-    loop {
-        match tokio::time::timeout_at(until, events.recv()).await {
-            Ok(Some(LoopEvent::Same)) if !heeds_all => {}
-            other => return other,
         }
     }
 }

@@ -31,7 +31,7 @@ impl Engine {
         artifacts: Arc<dyn ArtifactChoice>,
         epoch: u64,
         version: &str,
-        events: mpsc::Receiver<AgentEvent>,
+        events: mpsc::Receiver<impl Into<AgentEvent> + Send + 'static>,
     ) -> Result<Arc<Self>, Problem> {
         let clock: Clock = Arc::new(super::now_ms);
         let shared = Shared::new(store, agents, artifacts, epoch, version, clock);
@@ -44,7 +44,7 @@ impl Engine {
     /// With a clock and the like of the caller's.
     pub fn start_with(
         shared: Shared,
-        events: mpsc::Receiver<AgentEvent>,
+        events: mpsc::Receiver<impl Into<AgentEvent> + Send + 'static>,
     ) -> Result<Arc<Self>, Problem> {
         let shared = Arc::new(shared);
         for record in shared.clusters()? {

@@ -8,7 +8,9 @@ use super::view::{Durable, View};
 use quorate_planner::dead;
 use quorate_planner::intent::{Intent, NodeIntent};
 use quorate_planner::time::Time;
-use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS, REPORT_AT_WORK_MS};
+use quorate_proto::limits::{
+    HEARTBEAT_SECONDS, REPORT_AT_REST_MS, REPORT_AT_WORK_MS, WATCHED_AT_REST_MS,
+};
 use quorate_proto::v1::Pace;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +22,6 @@ const MISSED: u64 = 3;
 /// Of members and load balancers, always: sessions outlive their machines by half a minute, and for as long a dead one would look
 /// healthy.
 const WATCHED_HEARTBEAT_MS: u32 = 2_000;
-/// Of the same, at rest: what somebody changes there by hand, or what has failed, is seen and mended that much later at most.
-const WATCHED_AT_REST_MS: u32 = 5_000;
 
 /// Decisions wait for what members and load balancers see, and never for what a worker sees.
 pub fn is_watched(node: &NodeIntent) -> bool {

@@ -9,12 +9,11 @@ use tokio::sync::mpsc;
 /// Events that wait for one loop, beyond which those are dropped that may be.
 const DROPPABLE: usize = 4_096;
 
-pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
+pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<AgentEvent>>) {
     while let Some(event) = events.recv().await {
-        let (node, event) = match event {
+        let (node, event) = match event.into() {
             AgentEvent::Connected(node, share) => (node.clone(), LoopEvent::Connected(node, share)),
             AgentEvent::Disconnected(node) | AgentEvent::Reported(node) => (node, LoopEvent::Wake),
-            AgentEvent::Same(node) => (node, LoopEvent::Same),
             AgentEvent::Progress(node, progress) => {
                 (node.clone(), LoopEvent::Progress(node, progress))
             }
@@ -48,7 +47,7 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<AgentEvent>) {
             continue;
         };
         match event {
-            LoopEvent::Wake | LoopEvent::Same | LoopEvent::Progress(..) => {
+            LoopEvent::Wake | LoopEvent::Progress(..) => {
                 // The rest is kept for what has to be waited for, which holds up all other clusters.
                 if inbox.max_capacity() - inbox.capacity() < DROPPABLE {
                     let _ = inbox.try_send(event);

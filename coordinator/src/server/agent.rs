@@ -74,7 +74,7 @@ impl Agent for AgentService {
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<SessionStream>, Status> {
         let (node, address) = self.node(&request).map_err(to_status)?;
-        let (sender, outbox) = crate::sessions::outbox();
+        let (sender, mut outbox) = crate::sessions::outbox();
         let serve = session::serve(
             Arc::clone(&self.parts),
             node,
@@ -84,7 +84,9 @@ impl Agent for AgentService {
             self.shutdown.child_token(),
         );
         tokio::spawn(serve);
-        Ok(Response::new(SessionStream(outbox)))
+        // The welcome goes in one packet with the answer's headers.
+        let first = outbox.recv().await;
+        Ok(Response::new(SessionStream { first, outbox }))
     }
 
     async fn fetch_artifact(
@@ -143,14 +145,19 @@ impl Agent for AgentService {
 }
 
 /// What waits for an agent, as the messages of its stream.
-pub struct SessionStream(Outbox);
+pub struct SessionStream {
+    first: Option<Box<CoordinatorMessage>>,
+    outbox: Outbox,
+}
 
 impl Stream for SessionStream {
     type Item = Result<CoordinatorMessage, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0
-            .poll_recv(context)
-            .map(|message| message.map(|message| Ok(*message)))
+        let next = match self.first.take() {
+            Some(first) => Poll::Ready(Some(first)),
+            None => self.outbox.poll_recv(context),
+        };
+        next.map(|message| message.map(|message| Ok(*message)))
     }
 }

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio_rustls::server::TlsStream;
 
 /// In every request of the connection.
@@ -46,6 +47,8 @@ impl Caller {
 pub struct Connection {
     /// Boxed: it is over a kilobyte, and a task has room for it in each of its states.
     pub stream: Box<TlsStream<TcpStream>>,
+    /// That watches its socket, and so is to serve it.
+    pub runtime: Handle,
     pub peer: Peer,
     /// Of its source, and of its node if it is an agent's.
     pub pass: (Pass<IpAddr>, Option<Pass<String>>),
@@ -72,6 +75,7 @@ impl Connection {
         let pass = (pass, own.transpose()?);
         Ok(Connection {
             stream: Box::new(stream),
+            runtime: Handle::current(),
             peer: Peer { address, caller },
             pass,
         })

@@ -53,7 +53,9 @@ pub async fn serve(
     while let Some(Some(connection)) = shutdown.run_until_cancelled(connections.recv()).await {
         // A token of its own: each look at one takes its lock.
         let shutdown = shutdown.child_token();
-        tasks.spawn(one(&builder, connection, services.clone(), terms, shutdown));
+        let runtime = connection.runtime.clone();
+        let served = one(&builder, connection, services.clone(), terms, shutdown);
+        tasks.spawn_on(served, &runtime);
     }
     tasks.close();
     tasks.wait().await;
@@ -61,7 +63,9 @@ pub async fn serve(
 
 fn one(
     builder: &Builder<TokioExecutor>,
-    Connection { stream, peer, pass }: Connection,
+    Connection {
+        stream, peer, pass, ..
+    }: Connection,
     services: Authorized<Routes>,
     terms: Terms,
     shutdown: CancellationToken,

@@ -2,27 +2,26 @@
 //! TLS configuration of its moment.
 //!
 //! All agents may come back at once. They wait for their turn, so many of them that none waits for longer than it has patience, and the
-//! others are told to come later, before any arithmetic. Operators have turns and places of their own.
+//! others are told to come later, before any arithmetic. Operators have turns, places and threads of their own.
 
 use super::connection::Connection;
 use super::gate::{Gate, Limits, OF_A_NODE, Pass};
 use super::turns::Turns;
 use crate::authority::source;
-use crate::meters::{self, METERS};
+use crate::meters::{self, METERS, Open};
 use quorate_pki::OPERATOR;
 use rustls::ServerConfig;
-use rustls::server::{Acceptor, ClientHello};
+use rustls::server::{Accepted, Acceptor, ClientHello};
 use std::io::{Error, Write};
 use std::net::{IpAddr, SocketAddr};
-use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
-use tokio_rustls::server::TlsStream;
+use tokio_rustls::server::{StartHandshake, TlsStream};
 use tokio_util::sync::CancellationToken;
 
 /// A client's first packet follows the connection at once; one lost packet or two take a second.
@@ -57,13 +56,14 @@ pub fn accept(
     listener: TcpListener,
     config: impl Fn() -> Arc<ServerConfig> + Send + Sync + 'static,
     limits: Limits,
+    operators: Handle,
     shutdown: CancellationToken,
 ) -> mpsc::Receiver<Connection> {
     let (ready, connections) = mpsc::channel(READY);
     tokio::spawn(async move {
         let silent = Gate::new(limits.silent);
         let open = Gate::new(limits.connections);
-        let door = Arc::new(Door::new(limits, config));
+        let door = Arc::new(Door::new(limits, config, operators, ready));
         loop {
             // Thousands may be waiting, and each becomes a task that would be before the next order.
             tokio::task::yield_now().await;
@@ -89,19 +89,7 @@ pub fn accept(
                 turn_away(stream, address);
                 continue;
             };
-            let (ready, door) = (ready.clone(), Arc::clone(&door));
-            tokio::spawn(async move {
-                let underway = meters::handshake();
-                // Boxed, so that the task is small while it waits for the connection to be taken.
-                let shaken = Box::pin(door.shake_hands(stream, address, silent)).await;
-                drop(underway);
-                let connection =
-                    shaken.and_then(|stream| connection(stream, address, pass, &door.nodes));
-                if let Some(connection) = connection {
-                    // Fails when the server has stopped.
-                    let _ = ready.send(connection).await;
-                }
-            });
+            tokio::spawn(Arc::clone(&door).greet(stream, address, silent, pass));
         }
     });
     connections
@@ -113,53 +101,91 @@ struct Door<C> {
     agents: Lane,
     operators: Lane,
     nodes: Gate<String>,
+    ready: mpsc::Sender<Connection>,
 }
 
 struct Lane {
     waiting: Gate<IpAddr>,
     turns: Turns,
+    runtime: Handle,
 }
 
-impl<C: Fn() -> Arc<ServerConfig>> Door<C> {
-    fn new(limits: Limits, config: C) -> Self {
-        let processors = available_parallelism().map_or(1, NonZeroUsize::get);
+/// A client that has said hello, and its places.
+struct Greeted {
+    hello: Accepted,
+    /// Of no runtime, on its way to that of its lane.
+    socket: std::net::TcpStream,
+    address: SocketAddr,
+    begun: Instant,
+    pass: Pass<IpAddr>,
+    waiting: (Pass<IpAddr>, Open),
+}
+
+impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
+    fn new(limits: Limits, config: C, operators: Handle, ready: mpsc::Sender<Connection>) -> Self {
+        let agents = Handle::current();
         Door {
             config,
             nodes: Gate::new(OF_A_NODE),
+            ready,
             agents: Lane {
                 waiting: Gate::new(limits.waiting),
                 // Each kind of step has as many.
-                turns: Turns::new(processors.div_ceil(2)),
+                turns: Turns::new(agents.metrics().num_workers().div_ceil(2)),
+                runtime: agents,
             },
             operators: Lane {
                 waiting: Gate::new(limits.operators),
                 turns: Turns::new(OPERATORS_AT_ONCE),
+                runtime: operators,
             },
         }
     }
 
-    async fn shake_hands(
-        &self,
+    async fn greet(
+        self: Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
         silent: Pass<IpAddr>,
-    ) -> Option<TlsStream<TcpStream>> {
-        let begun = Instant::now();
+        pass: Pass<IpAddr>,
+    ) -> Option<()> {
+        let (begun, underway) = (Instant::now(), meters::handshake());
         // Messages are small and answers are waited for.
         let _ = stream.set_nodelay(true);
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
-        let hello = timeout_at(begun + HELLO_TIMEOUT, hello).await;
-        let hello = said(hello, address)?;
+        let hello = said(timeout_at(begun + HELLO_TIMEOUT, hello).await, address)?;
         let lane = self.lane(&hello.client_hello());
         let waiting = lane.waiting.enter(source(address.ip()));
         drop(silent);
-        let Some(_waiting) = waiting else {
+        let Some(waiting) = waiting else {
             turn_away(hello.io, address);
             return None;
         };
-        let handshake = lane.turns.run(hello.into_stream((self.config)()));
-        let shaken = timeout_at(begun + HANDSHAKE_TIMEOUT, handshake).await;
-        said(shaken, address)
+        let greeted = Greeted {
+            hello: hello.accepted,
+            socket: hello.io.into_std().ok()?,
+            address,
+            begun,
+            pass,
+            waiting: (waiting, underway),
+        };
+        lane.runtime.spawn(Arc::clone(&self).shake_hands(greeted));
+        Some(())
+    }
+
+    async fn shake_hands(self: Arc<Self>, greeted: Greeted) -> Option<()> {
+        let (lane, address) = (self.lane(&greeted.hello.client_hello()), greeted.address);
+        let handshake = async {
+            let stream = TcpStream::from_std(greeted.socket)?;
+            let hello = StartHandshake::from_parts(greeted.hello, stream);
+            hello.into_stream((self.config)()).await
+        };
+        let handshake = lane.turns.run(handshake);
+        let shaken = timeout_at(greeted.begun + HANDSHAKE_TIMEOUT, handshake).await;
+        drop(greeted.waiting);
+        let connection = connection(said(shaken, address)?, address, greeted.pass, &self.nodes)?;
+        // Fails when the server has stopped.
+        self.ready.send(connection).await.ok()
     }
 
     /// What a client says of itself before it has shown who it is: good for where it waits, and for nothing else.

@@ -24,11 +24,9 @@ pub enum Event {
         node: Node,
         clean: bool,
     },
-    /// A new report is in the node's view.
+    /// A report is in the node's view that has something new in it, or is waited for.
     Report {
         node: Node,
-        /// Whether anything in it differs from the one before that decisions are made from.
-        news: bool,
     },
     Progress {
         node: Node,

@@ -1,4 +1,5 @@
 use super::*;
+use quorate_proto::limits::REPORT_AT_WORK_MS;
 use quorate_proto::v1::{Acknowledge, Isolation, OrderProgress, Pace};
 
 fn node(id: &str) -> Node {
@@ -194,7 +195,7 @@ async fn at_a_stop_agents_are_asked_to_come_back_one_after_the_other() {
 }
 
 #[tokio::test]
-async fn a_report_without_news_says_so() {
+async fn a_report_without_news_wakes_nobody_at_rest() {
     let (sessions, mut events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
     let report = |sequence, installed: &str| NodeReport {
@@ -206,18 +207,22 @@ async fn a_report_without_news_says_so() {
         ..NodeReport::default()
     };
     events.recv().await;
-    for (sequence, installed, expected) in [
-        (1, "", true),
-        (2, "", false),
-        (3, "x", true),
-        (4, "x", false),
+    for (sequence, report_ms, installed, told) in [
+        (1, REPORT_AT_REST_MS, "", true),
+        (2, REPORT_AT_REST_MS, "", false),
+        (3, WATCHED_AT_REST_MS, "x", true),
+        (4, WATCHED_AT_REST_MS, "x", false),
+        (5, REPORT_AT_WORK_MS, "x", true),
+        (6, REPORT_AT_REST_MS, "x", false),
     ] {
-        sessions.report(&session, report(sequence, installed));
-        let event = events.recv().await;
-        let Some(Event::Report { news, .. }) = event else {
-            panic!("{event:?}");
+        let pace = Pace {
+            report_ms,
+            ..Pace::default()
         };
-        assert_eq!(news, expected, "report {sequence}");
+        let message = Some(coordinator_message::Message::Pace(pace));
+        sessions.send("n1", CoordinatorMessage { message }).unwrap();
+        sessions.report(&session, report(sequence, installed));
+        assert_eq!(events.try_recv().is_ok(), told, "report {sequence}");
     }
 }
 
@@ -268,11 +273,12 @@ async fn an_agent_that_floods_has_only_its_quota_waiting() {
             report: 0,
         });
         // Another session brings no other quota.
-        for _ in 0..=most {
-            let (session, _outbox) = open(&sessions, node("a")).await;
-            sessions.done(&session, done.clone()).await;
-        }
+        let (older, _outbox) = open(&sessions, node("a")).await;
         let (session, _outbox) = open(&sessions, node("a")).await;
+        while events.try_recv().is_ok() {}
+        for by in [&older, &session].into_iter().cycle().take(most + 1) {
+            sessions.done(by, done.clone()).await;
+        }
         let waiting = std::iter::from_fn(|| events.try_recv().ok());
         assert_eq!(
             waiting
@@ -304,6 +310,6 @@ async fn certificates_that_are_left_out_are_those_of_before() {
         sessions.report(&session, report);
         let kept = sessions.view("n1").unwrap().report.unwrap();
         assert_eq!(kept.certificates.len(), known);
-        assert!(matches!(events.recv().await, Some(Event::Report { news, .. }) if news == is_news));
+        assert_eq!(events.try_recv().is_ok(), is_news);
     }
 }

@@ -168,11 +168,11 @@ async fn streams_without_an_end_leave_room_for_others() {
     let node = bench.node("n1").await;
     let other = bench.node("n2").await;
     // As many calls as a connection may have, each a session that never says hello.
-    let mut client = node.client().await.unwrap();
-    let mut open = Vec::new();
+    let client = node.client().await.unwrap();
+    let mut open = tokio::task::JoinSet::new();
     for _ in 0..64 {
-        let silent = tokio_stream::pending::<AgentMessage>();
-        open.push(client.session(silent).await.unwrap().into_inner());
+        let (mut client, silent) = (client.clone(), tokio_stream::pending::<AgentMessage>());
+        open.spawn(async move { client.session(silent).await?.into_inner().message().await });
     }
     let session = other.session().await;
     assert!(is_served(&bench).await);
@@ -181,10 +181,9 @@ async fn streams_without_an_end_leave_room_for_others() {
         .await;
     assert!(bench.listed("n2").await.connected);
     // Who says nothing is shown out.
-    for stream in &mut open {
-        let first = timeout(Duration::from_secs(15), stream.message())
-            .await
-            .expect("an end");
+    assert!(open.try_join_next().is_none(), "they were open meanwhile");
+    let ended = timeout(Duration::from_secs(15), open.join_all()).await;
+    for first in ended.expect("an end") {
         let goodbye = first.ok().flatten().and_then(|message| message.message);
         assert!(matches!(
             goodbye,

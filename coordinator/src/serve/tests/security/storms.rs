@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -35,7 +36,7 @@ fn door(bench: &Bench, limits: Limits) -> Door {
     let stop = CancellationToken::new();
     let authority = Arc::clone(&bench.daemon.parts.authority);
     let config = move || authority.mutual_config();
-    let mut accepted = listener::accept(listening, config, limits, stop.clone());
+    let mut accepted = listener::accept(listening, config, limits, Handle::current(), stop.clone());
     let (count, inside) = watch::channel(0);
     tokio::spawn(async move {
         let mut kept = Vec::new();
