@@ -157,8 +157,11 @@ impl Keeper {
         if let Err(error) = export::write(&self.places.exports(), &self.saved) {
             tracing::error!(%error, "an export failed");
         }
+        // Likewise: the next checkpoint opens it again, and only commits lead to one.
         if let Some(disk) = self.disk.take() {
-            self.disk = Some(compacted(&self.places, disk, &self.saved)?);
+            self.disk = compacted(&self.places, disk, &self.saved)
+                .inspect_err(|error| tracing::error!(%error, "a compaction failed"))
+                .ok();
         }
         Ok(())
     }
