@@ -7,7 +7,8 @@
 //! - [`coordinator`]: its process, [`seat`]: where it runs, [`moving`]: a second one; [`agent`]: an agent's process, [`link`]: the network
 //!   between them;
 //! - [`orders`], [`calls`], [`units`], [`recovery`]: what orders do, [`view`]: what agents see;
-//! - [`wish`]: what is wanted, [`operator`]: who asks for it, [`faults`]: what gets in the way, [`storage`]: who may hold a node back;
+//! - [`wish`]: what is wanted, [`operator`]: who asks for it, [`hands`]: and sees to machines, [`faults`]: what gets in the way,
+//!   [`storage`]: who may hold a node back;
 //! - [`checks`]: what must hold, [`broken`]: coordinators for which it does not, and [`coverage`]: what crashes have fallen into;
 //! - [`pods`]: a small simulation of its own, of machines that die or seem to, and of what they run.
 
@@ -20,6 +21,7 @@ mod coordinator;
 mod coverage;
 mod etcd;
 mod faults;
+mod hands;
 mod link;
 mod log;
 mod machine;

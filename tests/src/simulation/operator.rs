@@ -1,8 +1,8 @@
 //! What is asked of the coordinator, by somebody patient: who asks again when no answer came, and again when an operation failed.
 
-use super::agent;
 use super::coordinator::Desk;
 use super::faults;
+use super::hands::{come_back, is_shut_out, prepare};
 use super::storage;
 use super::wish::{
     BALANCER, BALANCER_ADDRESS, Leaver, Wish, address_of, name_of, peer_url_of, unmet,
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const WHO: &str = "admin/simulated";
 const CLUSTER: &str = "c";
-const LOOK: Duration = Duration::from_millis(700);
+pub const LOOK: Duration = Duration::from_millis(700);
 const PAUSE: Duration = Duration::from_secs(2);
 const SOAK_SECONDS: u32 = 5;
 const FIRST_ENDPOINT: &str = "10.0.0.1:2379";
@@ -184,12 +184,6 @@ impl World {
         let mut members = state.clusters.iter().flat_map(|it| &it.members);
         !members.any(|it| urls.contains(&it.peer_url))
     }
-
-    fn has_stray_voter(&self) -> bool {
-        let state = self.lock();
-        let mut voters = state.clusters.iter().flat_map(|it| it.voters());
-        voters.any(|it| state.strays.contains(&it.id))
-    }
 }
 
 /// The newest snapshot that lies on a member that is left.
@@ -201,75 +195,6 @@ async fn newest(engine: &Engine) -> Result<String, Problem> {
     let left = listed.into_iter().find(|it| it.connected);
     let info = left.and_then(|it| it.snapshot);
     Ok(info.map(|it| it.id).unwrap_or_default())
-}
-
-/// What happens to the machine before its removal is asked for.
-async fn prepare(world: &Arc<World>, wish: &Wish) {
-    if let Wish::Recovery { gone, .. } = wish
-        && !gone.is_empty()
-    {
-        gone.iter().for_each(|it| lose(world, &name_of(*it)));
-        world.lock().scatter();
-    }
-    let Wish::Leave { node, state, .. } = wish else {
-        return;
-    };
-    let name = name_of(*node);
-    // Somebody's voter that never started and a dead machine at once are a lost quorum, which is another wish.
-    while *state != Leaver::Living && world.has_stray_voter() {
-        tokio::time::sleep(LOOK).await;
-    }
-    match state {
-        Leaver::Living => {}
-        Leaver::Dead => lose(world, &name),
-        Leaver::Reinstalled => renew(world, &name).await,
-    }
-    world.say(&format!("{name} is to leave: {state:?}"));
-}
-
-/// For good.
-fn lose(world: &World, name: &str) {
-    world.power_off(name);
-    if let Some(machine) = world.lock().machines.get_mut(name) {
-        machine.gone = true;
-    }
-}
-
-/// A new machine of the same name, or the same one with a new system; it enrols.
-async fn renew(world: &Arc<World>, name: &str) {
-    world.power_off(name);
-    world.sleep(500, 5_000).await;
-    world.reinstall(name);
-    if let Some(machine) = world.lock().machines.get_mut(name) {
-        machine.gone = false;
-        machine.lost_voter = true;
-    }
-    world.power_on(name);
-    agent::start(world, name);
-    world.say(&format!("{name} is a new machine"));
-}
-
-/// Whose place a new machine of the same name takes is shut out first.
-async fn come_back(world: &Arc<World>, wish: &Wish) {
-    let Wish::Leave {
-        node,
-        successor: Some(successor),
-        ..
-    } = wish
-    else {
-        return;
-    };
-    let name = name_of(*node);
-    if node == successor && is_shut_out(world, &name) {
-        renew(world, &name).await;
-    }
-}
-
-fn is_shut_out(world: &World, name: &str) -> bool {
-    let at = *world.in_charge.borrow();
-    let state = world.lock();
-    at.zip(state.machines.get(name))
-        .is_some_and(|(at, it)| it.shut_out(at))
 }
 
 async fn apply(engine: &Engine, file: String) -> Result<ApplyResponse, Problem> {
