@@ -32,11 +32,13 @@ struct Cost {
 pub fn run(out: Option<PathBuf>) -> Result<()> {
     let (fleet, roles) = form()?;
     sleep(SETTLED);
+    let processes: Result<Vec<String>> = fleet.nodes.iter().map(process).collect();
+    let processes = processes?;
     let (begun, mut used) = (Instant::now(), NODES.map(|_| Vec::new()));
     for look in 0..=LOOKS {
         sleep((EVERY * look).saturating_sub(begun.elapsed()));
-        for (host, used) in fleet.nodes.iter().zip(&mut used) {
-            used.push(Duration::from_nanos(property(host, "CPUUsageNSec")?));
+        for ((host, process), used) in fleet.nodes.iter().zip(&processes).zip(&mut used) {
+            used.push(Used::of(host, process)?);
         }
     }
     let mut costs = Vec::new();
@@ -79,13 +81,18 @@ fn form() -> Result<(Fleet, [&'static str; 3])> {
     Ok((fleet, roles))
 }
 
-/// `used`: by the unit, and so by the programs that the agent runs too, up to each look.
-fn cost(host: &Host, role: &'static str, used: &[Duration]) -> Result<Cost> {
-    let process = property(host, "MainPID")?;
-    let status = host.ok(["cat", &format!("/proc/{process}/status")])?;
+/// `used`: up to each look.
+fn cost(host: &Host, role: &'static str, used: &[Used]) -> Result<Cost> {
+    let status = host.ok(["cat", &format!("{}/status", process(host)?)])?;
     let mib = |key| anyhow::Ok(kib_of(&status, key)? as f64 / 1024.0);
-    let each = used.windows(2).map(|it| it[1].saturating_sub(it[0]));
-    let all: Duration = each.clone().sum();
+    let all: Duration = used
+        .windows(2)
+        .map(|it| it[1].all.saturating_sub(it[0].all))
+        .sum();
+    // Less than before: a thread has ended, which is not quiet either.
+    let each = used
+        .windows(2)
+        .filter_map(|it| it[1].threads.checked_sub(it[0].threads));
     Ok(Cost {
         role,
         resident_mib: mib("VmRSS:")?,
@@ -95,8 +102,41 @@ fn cost(host: &Host, role: &'static str, used: &[Duration]) -> Result<Cost> {
     })
 }
 
-fn property(host: &Host, name: &str) -> Result<u64> {
-    let said = host.ok(["systemctl", "show", "--value", "-p", name, "quorate-agent"])?;
-    let number = said.trim().parse();
-    number.with_context(|| format!("{name} of the agent on {host}: {said}"))
+/// Processor time by /proc, as systemd does not count it under every cgroup v1.
+struct Used {
+    /// With the programs that the agent has run, in clock ticks of 10 ms.
+    all: Duration,
+    /// Of the threads that it has now, exactly.
+    threads: Duration,
+}
+
+impl Used {
+    fn of(host: &Host, process: &str) -> Result<Self> {
+        let script = r#"cat "$1/stat" "$1"/task/*/schedstat"#;
+        // It fails for a thread that ends just now.
+        let said = host.run(["sh", "-c", script, "sh", process])?.stdout;
+        let (stat, threads) = said.split_once('\n').context("the agent has ended")?;
+        let (_, fields) = stat.rsplit_once(')').context("no process")?;
+        // User and system time, its own and its children's.
+        let ticks = fields.split_whitespace().skip(11).take(4);
+        let ticks: u32 = ticks.map(str::parse::<u32>).sum::<Result<_, _>>()?;
+        let threads = threads.lines().filter_map(|it| it.split(' ').next());
+        Ok(Used {
+            all: Duration::from_millis(10) * ticks,
+            threads: Duration::from_nanos(threads.map(str::parse::<u64>).sum::<Result<_, _>>()?),
+        })
+    }
+}
+
+/// The agent's folder in /proc.
+fn process(host: &Host) -> Result<String> {
+    let said = host.ok([
+        "systemctl",
+        "show",
+        "--value",
+        "-p",
+        "MainPID",
+        "quorate-agent",
+    ])?;
+    Ok(format!("/proc/{}", said.trim()))
 }
