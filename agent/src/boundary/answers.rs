@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 use toml_edit::DocumentMut;
 
 const METRICS: &str = "# TYPE etcd_server_has_leader gauge\netcd_server_has_leader 1\netcd_server_leader_changes_seen_total 3\n\
-    etcd_server_proposals_pending 12\n";
+    etcd_server_proposals_pending 12\n\
+    grpc_server_started_total{grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} 1e+06\n\
+    grpc_server_handled_total{grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} 5\n";
 const LISTENERS: &str = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n   \
     0: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000   104        0 24190 1\n";
 const VARIABLES: &str = "PATH=\"/usr/bin:/bin\"\nexport HTTPS_PROXY='http://proxy:3128'\nno_proxy=10.0.0.0/8,.example.org,fd00::/8\n";
@@ -40,6 +42,9 @@ proptest! {
     fn fuzz_the_metrics_of_etcd(text in fuzz::damaged_text(&[METRICS])) {
         if gauges::parse(&text).is_some() {
             prop_assert!(text.contains("etcd_server_has_leader "));
+        }
+        if gauges::parse_requests(&text).is_some() {
+            prop_assert!(text.contains("grpc_server_started_total"));
         }
     }
 

@@ -1,5 +1,5 @@
-//! The few of etcd's own numbers that a hand-over is decided by. They are served beside the clients' port, on the loopback of both
-//! distributions, so that they can be read while clients are held.
+//! The few of etcd's own numbers that a hand-over and a stop are decided by. They are served beside the clients' port, on the loopback
+//! of both distributions, so that they can be read while clients are held.
 
 use super::access::LOOPBACKS;
 use crate::kube::http::plain_get;
@@ -18,12 +18,26 @@ pub struct Gauges {
     pub pending: u64,
 }
 
+/// Requests since etcd began. Not streams, locks and elections, which wait for as long as their clients like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Requests {
+    pub begun: u64,
+    pub answered: u64,
+}
+
+pub async fn requests() -> Result<Requests, Problem> {
+    parse_requests(&page(WITHIN).await?).ok_or_else(|| silent_on("requests"))
+}
+
 pub async fn read() -> Result<Gauges, Problem> {
-    parse(&page(WITHIN).await?).ok_or_else(|| {
-        Problem::new("etcd-metrics", "etcd's metrics say nothing of its leader")
-            .at(format!("port {METRICS_PORT}, /metrics"))
-            .because("another program listens there, or a version that this agent does not know")
-    })
+    parse(&page(WITHIN).await?).ok_or_else(|| silent_on("leader"))
+}
+
+fn silent_on(subject: &str) -> Problem {
+    let what = format!("etcd's metrics say nothing of its {subject}");
+    Problem::new("etcd-metrics", what)
+        .at(format!("port {METRICS_PORT}, /metrics"))
+        .because("another program listens there, or a version that this agent does not know")
 }
 
 /// All of its numbers, as it writes them.
@@ -55,9 +69,43 @@ pub(crate) fn parse(text: &str) -> Option<Gauges> {
     })
 }
 
+pub(crate) fn parse_requests(text: &str) -> Option<Requests> {
+    let sum = |name: &str| {
+        let value = |line: &str| {
+            let (labels, value) = line.strip_prefix(name)?.split_once('}')?;
+            let short = [r#"grpc_type="unary""#, r#"grpc_service="etcdserverpb."#];
+            let short = short.iter().all(|label| labels.contains(label));
+            short.then(|| value.trim().parse::<f64>().ok())?
+        };
+        text.lines().filter_map(value).reduce(|sum, it| sum + it)
+    };
+    Some(Requests {
+        begun: sum("grpc_server_started_total{")? as u64,
+        answered: sum("grpc_server_handled_total{")? as u64,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_are_those_that_end_by_themselves() {
+        let text = r#"# TYPE grpc_server_handled_total counter
+grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1.000001e+06
+grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 2
+grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1.000004e+06
+grpc_server_started_total{grpc_method="LeaseGrant",grpc_service="etcdserverpb.Lease",grpc_type="unary"} 1
+grpc_server_started_total{grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary"} 7
+grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 9
+"#;
+        let expected = Requests {
+            begun: 1_000_005,
+            answered: 1_000_003,
+        };
+        assert_eq!(parse_requests(text), Some(expected));
+        assert_eq!(parse_requests("etcd_server_has_leader 1\n"), None);
+    }
 
     #[test]
     fn as_etcd_writes_them() {

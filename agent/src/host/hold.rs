@@ -1,12 +1,13 @@
 //! Holds clients of one port of this machine back for a moment: their packets are dropped, and TCP sends them again. No connection
-//! ends and nothing is lost. New connections are let in, as a first packet that is dropped is sent again only after a second. The kernel
-//! itself ends each hold, and whatever a machine shows, after a fixed time, whatever becomes of who asked for it.
+//! ends and nothing is lost. The kernel itself ends each hold, and whatever a machine shows, after a fixed time, whatever becomes of who
+//! asked for it.
 //!
 //! Machines that hold at the same moment see each other's [`Sign`]s: connections that come from a port of a sign, which no client of a
 //! service comes from, are refused while it is shown.
 
 use super::tool::Tool;
 use quorate_proto::v1::Problem;
+use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -17,6 +18,12 @@ use tokio::time::timeout;
 pub const LONGEST: Duration = Duration::from_millis(1000);
 /// How long what needs the hold may take to begin: it has the rest of [`LONGEST`].
 const BEGINS_WITHIN: Duration = Duration::from_millis(700);
+/// Of a hold that is kept up: a busy machine has the rest of [`LONGEST`] to run nft.
+const RENEWED_AFTER: Duration = Duration::from_millis(250);
+/// Bytes of a TCP segment that only acknowledges: header, timestamps, one selective acknowledgement. With the shortest frame of HTTP/2 in
+/// TLS it has 51.
+const BARE_SEGMENT: u16 = 44;
+const IPV4_HEADER: u16 = 20;
 /// This machine's own caller comes from one of these on the loopback, and is not held. IPv6 has a single address there, so that the port
 /// tells: it needs privileges, and no service uses it.
 pub const EXEMPT: [SocketAddr; 2] = [
@@ -69,6 +76,16 @@ impl Sign {
     }
 }
 
+/// What the service does while its clients are held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service {
+    /// New connections are let in, as a first packet that is dropped is sent again only after a second.
+    Pauses,
+    /// New connections are refused, so that they go elsewhere at once. Acknowledgements are let in, or its last answers would never
+    /// leave. Clients of the loopback are not held: etcd may wait for those to go before it tells any other.
+    Ends,
+}
+
 /// The rules of one port. Nobody is held, and nothing shown, until it is said.
 pub struct Gate {
     port: u16,
@@ -81,8 +98,8 @@ pub struct Hold {
 
 impl Gate {
     /// What an earlier one has left is replaced.
-    pub async fn open(port: u16) -> Result<Self, Problem> {
-        nft(&table()).await?;
+    pub async fn open(port: u16, service: Service) -> Result<Self, Problem> {
+        nft(&table(service)).await?;
         Ok(Gate { port })
     }
 
@@ -94,6 +111,16 @@ impl Gate {
         let since = Instant::now();
         nft(&holds(self.port)).await?;
         Ok(Hold { since })
+    }
+
+    /// Begins the hold anew for as long as this is awaited.
+    pub async fn keep_holding(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(RENEWED_AFTER).await;
+            if let Err(problem) = nft(&format!("{RELEASE}{}", holds(self.port))).await {
+                tracing::warn!(%problem, "the hold may end early");
+            }
+        }
     }
 
     /// Clients go on, and nothing is shown. Without it both end when the kernel's time is over.
@@ -130,11 +157,12 @@ const CLOSE: &str = "add table inet quorate\ndelete table inet quorate\n";
 const RELEASE: &str = "flush set inet quorate held\nflush set inet quorate shown\n";
 
 /// Each script is one transaction: all of it, or nothing.
-fn table() -> String {
+fn table(service: Service) -> String {
     let signs = [Sign::Ready, Sign::Call, Sign::Holds].map(|sign| sign.port().to_string());
     let signs = signs.join(", ");
     let [four, six] = EXEMPT;
     let (four, port, six) = (four.ip(), six.port(), six.ip());
+    let not_held = not_held(service).join("\n        ");
     format!(
         "{CLOSE}\
 table inet quorate {{
@@ -145,12 +173,26 @@ table inet quorate {{
         ip saddr {four} accept
         ip6 saddr {six} tcp sport {port} accept
         tcp sport {{ {signs} }} tcp dport . tcp sport @shown tcp flags & (syn | ack) == syn reject with tcp reset
-        tcp flags & (syn | ack) == syn accept
+        {not_held}
         tcp dport @held drop
     }}
 }}
 "
     )
+}
+
+fn not_held(service: Service) -> Vec<String> {
+    const NEW: &str = "tcp flags & (syn | ack) == syn";
+    match service {
+        Service::Pauses => vec![format!("{NEW} accept")],
+        Service::Ends => vec![
+            "ip daddr 127.0.0.0/8 accept".to_owned(),
+            "ip6 daddr ::1 accept".to_owned(),
+            format!("tcp dport @held {NEW} reject with tcp reset"),
+            format!("ip length <= {} accept", IPV4_HEADER + BARE_SEGMENT),
+            format!("ip6 length <= {BARE_SEGMENT} accept"),
+        ],
+    }
 }
 
 fn holds(port: u16) -> String {
@@ -172,19 +214,23 @@ async fn nft(script: &str) -> Result<(), Problem> {
 mod tests {
     use super::*;
 
+    fn rules<'a>(table: &'a str, word: &str) -> Vec<&'a str> {
+        let lines = table.lines().map(str::trim);
+        lines.filter(|line| line.contains(word)).collect()
+    }
+
     #[test]
     fn the_kernel_ends_every_hold() {
         // What is dropped or refused depends on elements that expire, and on nothing else.
-        let table = table();
-        let rules = |word: &str| -> Vec<&str> {
-            let lines = table.lines().map(str::trim);
-            lines.filter(|line| line.contains(word)).collect()
-        };
-        assert_eq!(rules("drop"), ["tcp dport @held drop"]);
-        assert_eq!(rules("reject").len(), 1);
-        assert!(rules("reject")[0].contains("tcp dport . tcp sport @shown "));
-        assert!(!table.contains("element"), "it holds from the beginning");
-        assert!(table.starts_with(CLOSE), "an earlier table stays: {table}");
+        for table in [Service::Pauses, Service::Ends].map(table) {
+            assert_eq!(rules(&table, "drop"), ["tcp dport @held drop"]);
+            for rule in rules(&table, "reject") {
+                let sets = ["tcp dport . tcp sport @shown ", "tcp dport @held "];
+                assert!(sets.iter().any(|set| rule.contains(set)), "{rule}");
+            }
+            assert!(!table.contains("element"), "it holds from the beginning");
+            assert!(table.starts_with(CLOSE), "an earlier table stays: {table}");
+        }
         assert_eq!(
             holds(2379),
             "add element inet quorate held { 2379 timeout 1000ms }\n"
@@ -197,7 +243,7 @@ mod tests {
             "ip saddr 127.0.23.79 accept",
             "ip6 saddr ::1 tcp sport 376 accept",
         ];
-        assert_eq!(rules("saddr"), own);
+        assert_eq!(rules(&table(Service::Pauses), "saddr"), own);
         let none = shows(1, Sign::Call, Duration::ZERO);
         assert!(none.contains("timeout 1ms"), "none is for ever: {none}");
         assert!(BEGINS_WITHIN < LONGEST);

@@ -2,7 +2,8 @@
 //!
 //! - [`claim`]: one node, one cluster; [`authority`], [`certificates`]: the cluster's own CA and what it signs for each member;
 //! - [`environment`]: etcd's options (pure); [`unit`]: its systemd unit; [`data`]: whose data lies in the data folder;
-//! - [`health`]: waiting until the member serves; [`recover`]: a cluster of one from what this member holds.
+//! - [`health`]: waiting until the member serves; `quiesce`: ending it between two requests;
+//! - [`recover`]: a cluster of one from what this member holds.
 
 pub mod authority;
 pub mod certificates;
@@ -14,6 +15,7 @@ pub mod finish;
 pub mod health;
 pub mod init;
 pub mod prepare;
+mod quiesce;
 pub mod recover;
 pub mod reset;
 pub mod start;

@@ -1,7 +1,7 @@
-//! Ends this node's etcd ahead of its removal, so that clients go elsewhere: etcd answers what is under way and tells open connections
-//! to go. Its data, options and place in the member list stay: it could be started again as it was.
+//! Ends this node's etcd ahead of its removal, so that clients go elsewhere. Its data, options and place in the member list stay: it
+//! could be started again as it was.
 
-use super::{claim, unit};
+use super::{claim, quiesce, unit};
 use crate::context::{Context, Done, Outcome};
 use crate::host::service;
 use crate::orders::membership::{Via, stop};
@@ -15,8 +15,10 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
         let via = Via::local(context)?;
         stop::require_quorum_of_others(&via).await?;
         stop::give_up_leadership(&via).await?;
+        quiesce::stop(context).await?;
+    } else {
+        service::stop(unit::NAME).await?;
     }
-    service::stop(unit::NAME).await?;
     if order.for_good {
         service::disable(unit::NAME).await?;
     }

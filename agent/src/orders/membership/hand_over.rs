@@ -14,7 +14,7 @@
 use super::Via;
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::{CLIENT_PORT, EtcdAccess, gauges};
-use crate::host::hold::{self, Gate, Hold, Sign};
+use crate::host::hold::{self, Gate, Hold, Service, Sign};
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::{HandOver, Problem};
 use std::net::SocketAddr;
@@ -72,7 +72,7 @@ async fn follow(context: &Context, leader: &[Vec<SocketAddr>]) {
 /// How long clients were held until another member led; none if no other did.
 async fn answer_calls(leader: &[Vec<SocketAddr>]) -> Result<Option<Duration>, Problem> {
     let before = gauges::read().await?.leaders;
-    let gate = Gate::open(CLIENT_PORT).await?;
+    let gate = Gate::open(CLIENT_PORT, Service::Pauses).await?;
     let held = take_turns(&gate, leader, before).await;
     gate.close().await?;
     held
@@ -141,7 +141,7 @@ async fn lead_over(
     heir: u64,
     others: &[Vec<SocketAddr>],
 ) -> Result<(), Problem> {
-    let gate = Gate::open(CLIENT_PORT).await;
+    let gate = Gate::open(CLIENT_PORT, Service::Pauses).await;
     let held = match &gate {
         Ok(gate) => call_until_all_hold(gate, others).await,
         Err(problem) => Err(problem.clone()),
