@@ -122,6 +122,8 @@ fn the_leader_leaves_comes_back_and_a_dead_member_is_replaced() -> Result<()> {
     let output = leaves_once_storage_is_well(&fleet, &goes, &three)?;
     load.at_rate(RATE);
     handed_over(&output, stay.len())?;
+    let said = format!("{}{}", output.stdout, output.stderr);
+    ensure!(said.contains("all requests were answered"), "{said}");
     held_voters(fleet.node(stay[0])?, &stay)?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.counts()).context("the leader left")?;
@@ -169,10 +171,13 @@ fn the_first_one_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
     let before = fleet.node("n1")?.ip();
     etcd::put(fleet.node("n2")?, None, "kept", "yes")?;
     let access = Access::etcd(fleet, CLUSTER)?;
-    let load = Load::start(&fleet.lab, access, &[balancer(fleet, "lb1")?])?;
+    let through = balancer(fleet, "lb1")?;
+    let load = Load::start(&fleet.lab, access, std::slice::from_ref(&through))?;
     load.answered(SOME, ANSWERED)?;
-    let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
-    has_left(fleet, "n1")?;
+    let begun = load.without_pause(&through, || {
+        let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
+        has_left(fleet, "n1").map(|()| begun)
+    })?;
     held_voters(fleet.node("n2")?, &["n2", "n4"])?;
     reinstalled(fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == before, "it has another address");

@@ -1,17 +1,13 @@
 //! One address: its kept connections, and single requests through it. HTTP/2 over TLS, as the clients of both services speak it.
 
 use super::access::{Access, Service, Target};
+use super::connection::{Body, Connection, Unanswered, to_the_end};
 use super::counts::{Failure, Tally};
 use anyhow::Result;
 use bytes::Bytes;
+use h2::RecvStream;
 use http::{HeaderMap, Request, Response, StatusCode};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
-use hyper::body::{Frame, Incoming};
-use hyper::client::conn::http2::{self, SendRequest};
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::pki_types::ServerName;
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,29 +16,25 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_stream::StreamExt;
 
 /// A client would have given up by then.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// What API servers ask for in `Retry-After`.
 const BUSY: Duration = Duration::from_secs(1);
 /// Kept connections of an address; a client has few.
-const KEPT: usize = 4;
+pub const KEPT: usize = 4;
 const KEY: &[u8] = b"load";
 /// Of the requests to an API server one in so many writes: each costs it as much as several reads.
 const WRITES: usize = 8;
 /// Writers of one object get in each other's way, which would be no fault of the cluster's.
 const OBJECTS: usize = 64;
 
-pub type Body = UnsyncBoxBody<Bytes, Infallible>;
-type Sender = SendRequest<Body>;
-
 pub struct Caller {
     target: Target,
     shown: String,
     name: ServerName<'static>,
     access: Access,
-    kept: [Mutex<Option<Sender>>; KEPT],
+    kept: [Mutex<Option<Connection>>; KEPT],
     next: AtomicUsize,
     tally: Arc<Tally>,
 }
@@ -92,19 +84,19 @@ impl Caller {
     }
 
     async fn fresh(&self, turn: usize) -> Result<(), Failure> {
-        let sender = self.connect().await?;
-        ask(sender, self.request(turn))
+        ask(self.connect().await?, self.request(turn))
             .await
             .map_err(Unanswered::failure)
     }
 
     async fn kept(&self, turn: usize) -> Result<(), Failure> {
         let at = self.next.fetch_add(1, Ordering::Relaxed) % KEPT;
-        match ask(self.kept_sender(at).await?, self.request(turn)).await {
+        let connection = self.kept_connection(at, None).await?;
+        match ask(connection.clone(), self.request(turn)).await {
             // The server closed the connection before: every client then takes another.
             Err(Unanswered::NeverSent(_)) => {
-                *self.kept[at].lock().await = None;
-                ask(self.kept_sender(at).await?, self.request(turn))
+                let other = self.kept_connection(at, Some(&connection)).await?;
+                ask(other, self.request(turn))
                     .await
                     .map_err(Unanswered::failure)
             }
@@ -112,46 +104,44 @@ impl Caller {
         }
     }
 
-    async fn kept_sender(&self, at: usize) -> Result<Sender, Failure> {
+    /// `over`: not this one.
+    async fn kept_connection(
+        &self,
+        at: usize,
+        over: Option<&Connection>,
+    ) -> Result<Connection, Failure> {
         let mut place = self.kept[at].lock().await;
-        if let Some(sender) = place.as_ref().filter(|sender| !sender.is_closed()) {
-            return Ok(sender.clone());
+        place.take_if(|kept| over.is_some_and(|over| over.is(kept)));
+        if let Some(kept) = place.as_ref() {
+            return Ok(kept.clone());
         }
-        let sender = self.connect().await?;
-        *place = Some(sender.clone());
-        Ok(sender)
+        Ok(place.insert(self.connect().await?).clone())
     }
 
     /// An open watch: the answer whose body goes on.
-    pub async fn watch(&self) -> Result<Response<Incoming>, Failure> {
+    pub async fn watch(&self) -> Result<Response<RecvStream>, Failure> {
         let open = async {
-            let mut sender = self.connect().await?;
-            let response = sender
-                .send_request(self.watch_request())
-                .await
-                .map_err(broken)?;
+            let response = self.connect().await?.send(self.watch_request()).await;
+            let response = response.map_err(Unanswered::failure)?;
             expect_ok(&response)?;
             Ok(response)
         };
         within(open).await
     }
 
-    async fn connect(&self) -> Result<Sender, Failure> {
+    async fn connect(&self) -> Result<Connection, Failure> {
         self.tally.handshake();
         let stream = TcpStream::connect(self.target.socket())
             .await
+            // As Go's clients have it: a request would wait 40 ms for the acknowledgement of what went before.
+            .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
             .map_err(|error| Failure::Other(format!("connecting: {error}")))?;
         let connector = TlsConnector::from(Arc::clone(&self.access.tls));
         let stream = connector
             .connect(self.name.clone(), stream)
             .await
             .map_err(|error| tls_failure(&error))?;
-        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
-            .await
-            .map_err(broken)?;
-        // Its end shows in the requests.
-        tokio::spawn(async move { drop(connection.await) });
-        Ok(sender)
+        Connection::over(stream).await
     }
 
     fn request(&self, turn: usize) -> Request<Body> {
@@ -176,15 +166,13 @@ impl Caller {
                 let create = message(&[(1, KEY)]);
                 let asked = framed(&message(&[(1, &create)]));
                 // A watch lasts as long as its asking side stays open.
-                let asking = tokio_stream::once(Ok(Frame::data(asked)))
-                    .chain(tokio_stream::pending::<Result<Frame<Bytes>, Infallible>>());
-                self.grpc_request("Watch/Watch", StreamBody::new(asking).boxed_unsync())
+                self.grpc_request("Watch/Watch", Body::Begun(asked))
             }
         }
     }
 
     fn get(&self, path: &str) -> Request<Body> {
-        let mut request = Request::new(Full::new(Bytes::new()).boxed_unsync());
+        let mut request = Request::new(Body::None);
         self.address(&mut request, path);
         request
     }
@@ -199,7 +187,7 @@ impl Caller {
             "data": {"turn": turn.to_string()},
         });
         let body = Bytes::from(object.to_string());
-        let mut request = Request::new(Full::new(body).boxed_unsync());
+        let mut request = Request::new(Body::Whole(body));
         *request.method_mut() = http::Method::PATCH;
         let place = "/api/v1/namespaces/default/configmaps";
         let path = format!("{place}/{name}?fieldManager=load&force=true");
@@ -210,7 +198,7 @@ impl Caller {
     }
 
     fn grpc(&self, method: &str, message: Vec<u8>) -> Request<Body> {
-        self.grpc_request(method, Full::new(framed(&message)).boxed_unsync())
+        self.grpc_request(method, Body::Whole(framed(&message)))
     }
 
     fn grpc_request(&self, method: &str, body: Body) -> Request<Body> {
@@ -234,59 +222,25 @@ impl Caller {
     }
 }
 
-enum Unanswered {
-    /// The connection was over before: nothing of the request reached the server.
-    NeverSent(Failure),
-    Failed(Failure),
-}
-
-impl Unanswered {
-    fn failure(self) -> Failure {
-        match self {
-            Unanswered::NeverSent(failure) | Unanswered::Failed(failure) => failure,
-        }
-    }
-}
-
-async fn ask(mut sender: Sender, request: Request<Body>) -> Result<(), Unanswered> {
-    sender
-        .ready()
-        .await
-        .map_err(|error| Unanswered::NeverSent(broken(error)))?;
-    let response = sender.send_request(request).await.map_err(|error| {
-        let never_sent = error.is_canceled() || was_too_late(&error);
-        let failure = broken(error);
-        match never_sent {
-            true => Unanswered::NeverSent(failure),
-            false => Unanswered::Failed(failure),
-        }
-    })?;
-    answered(response).await.map_err(Unanswered::Failed)
-}
-
-/// The server had said that it goes, and which request is the last that it takes; this one came after it. Nothing was done of it, and
-/// clients send it again elsewhere (RFC 9113, 6.8).
-fn was_too_late(error: &hyper::Error) -> bool {
-    let cause = std::error::Error::source(error);
-    let cause = cause.and_then(|it| it.downcast_ref::<h2::Error>());
-    cause.is_some_and(|it| {
-        it.is_go_away() && it.is_remote() && it.reason() == Some(h2::Reason::NO_ERROR)
-    })
-}
-
-async fn answered(response: Response<Incoming>) -> Result<(), Failure> {
-    expect_ok(&response)?;
-    let grpc = response
+async fn ask(connection: Connection, request: Request<Body>) -> Result<(), Unanswered> {
+    let grpc = request
         .headers()
         .get("content-type")
         .is_some_and(|kind| kind == "application/grpc");
+    let response = connection.send(request).await?;
+    answered(response, grpc).await.map_err(Unanswered::Failed)
+}
+
+/// `grpc`: by what was asked, not by what came back. An etcd that ends answers what it drops with a bare 200.
+async fn answered(response: Response<RecvStream>, grpc: bool) -> Result<(), Failure> {
+    expect_ok(&response)?;
     let early = grpc_status(response.headers());
-    let body = response.into_body().collect().await.map_err(broken)?;
+    let trailers = to_the_end(response.into_body()).await?;
     if !grpc {
         return Ok(());
     }
     // In the trailers, or in the headers where there is no answer.
-    match body.trailers().and_then(grpc_status).or(early).as_deref() {
+    match trailers.as_ref().and_then(grpc_status).or(early).as_deref() {
         Some("0") => Ok(()),
         // A read that waited while the leadership was handed on: etcd's own clients ask again, which changes nothing.
         Some(status) if status.contains("leader changed") => Err(Failure::Busy),
@@ -328,11 +282,6 @@ pub fn tls_failure(error: &io::Error) -> Failure {
         true => Failure::Tls(error.to_string()),
         false => Failure::Other(format!("handshake: {error}")),
     }
-}
-
-/// With its causes, which hyper keeps to itself.
-fn broken(error: hyper::Error) -> Failure {
-    Failure::Other(format!("{:#}", anyhow::Error::from(error)))
 }
 
 /// A protobuf message of short byte fields.

@@ -5,6 +5,7 @@
 
 mod access;
 mod call;
+mod connection;
 mod counts;
 mod proof;
 mod watching;
@@ -134,6 +135,29 @@ impl Load {
         let way = ways.remove(at.with_context(|| format!("nothing goes through {target}"))?);
         way.watches.iter().for_each(AbortHandle::abort);
         Ok(())
+    }
+
+    /// Meanwhile, more kept connections through this address carry one request after the other: a server that ends is likely to have
+    /// one under way.
+    pub fn without_pause<T>(
+        &self,
+        target: &Target,
+        meanwhile: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let tally = Arc::clone(&self.shared.tally);
+        let caller = Arc::new(Caller::new(&self.shared.access, target, tally)?);
+        let goes_on = Arc::new(());
+        for _ in 0..call::KEPT {
+            let (caller, goes_on) = (Arc::clone(&caller), Arc::downgrade(&goes_on));
+            let sent = Arc::clone(&self.shared.sent());
+            self.runtime()?.spawn(async move {
+                for turn in (0..).take_while(|_| goes_on.strong_count() > 0) {
+                    caller.call(false, turn).await;
+                }
+                drop(sent);
+            });
+        }
+        meanwhile()
     }
 
     /// So many requests a second from now on, instead of [`RATE`].

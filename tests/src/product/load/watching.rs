@@ -1,9 +1,9 @@
 //! Watches that stay open.
 
 use super::call::Caller;
+use super::connection::to_the_end;
+use h2::RecvStream;
 use http::Response;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Reads for ever; each end is counted, and the watch opened again, as clients do.
-pub async fn hold(caller: Arc<Caller>, first: Response<Incoming>) {
+pub async fn hold(caller: Arc<Caller>, first: Response<RecvStream>) {
     let through = caller.target().to_string();
     let mut open = Some(first);
     loop {
@@ -26,15 +26,10 @@ pub async fn hold(caller: Arc<Caller>, first: Response<Incoming>) {
     }
 }
 
-async fn end_of(mut body: Incoming) -> String {
-    loop {
-        match body.frame().await {
-            Some(Ok(frame)) if frame.is_trailers() => {
-                return format!("ended by the server: {:?}", frame.into_trailers());
-            }
-            Some(Ok(_)) => {}
-            Some(Err(error)) => return format!("{:#}", anyhow::Error::from(error)),
-            None => return "ended".to_owned(),
-        }
+async fn end_of(body: RecvStream) -> String {
+    match to_the_end(body).await {
+        Ok(Some(trailers)) => format!("ended by the server: {trailers:?}"),
+        Ok(None) => "ended".to_owned(),
+        Err(failure) => failure.to_string(),
     }
 }
