@@ -60,10 +60,28 @@ struct Summary {
 impl Disk {
     /// Opens the database and reads all of it.
     pub fn open(folder: &Path) -> Result<(Self, Records), StoreError> {
-        Disk::open_or_make(folder, false)
+        Disk::read(folder, false)
     }
 
-    fn open_or_make(folder: &Path, new: bool) -> Result<(Self, Records), StoreError> {
+    /// Checks all of it too, for who has the records already: the memory of a second copy would not be given back.
+    pub fn open_known(folder: &Path) -> Result<Self, StoreError> {
+        Ok(Disk::open_or_make(folder, false, |_, _| {})?.0)
+    }
+
+    fn read(folder: &Path, new: bool) -> Result<(Self, Records), StoreError> {
+        let mut records = Records::default();
+        let (disk, revision) = Disk::open_or_make(folder, new, |key, record| {
+            records.map.insert(key.into(), Arc::new(record));
+        })?;
+        records.revision = revision;
+        Ok((disk, records))
+    }
+
+    fn open_or_make(
+        folder: &Path,
+        new: bool,
+        found: impl FnMut(&str, Record),
+    ) -> Result<(Self, Revision), StoreError> {
         remove_files(folder, |name| {
             name.starts_with("snap.") && name.ends_with(".generating")
         })?;
@@ -80,7 +98,7 @@ impl Disk {
             let file = folder.join("db");
             let sync = File::open(&file).map_err(|error| StoreError::io("open", &file, &error))?;
             sync_folder(folder)?;
-            let (records, summary) = match load(folder, &db, new) {
+            let (revision, summary) = match load(folder, &db, new, found) {
                 Ok(loaded) => loaded,
                 Err(error) => {
                     abandon(db);
@@ -94,13 +112,13 @@ impl Disk {
                 summary,
                 synced_blobs: BTreeSet::new(),
             };
-            Ok((disk, records))
+            Ok((disk, revision))
         })
     }
 
     /// Makes a database that holds these records. To be made under another name and then moved to its place.
     pub fn create(folder: &Path, records: &Records) -> Result<(), StoreError> {
-        let (mut disk, present) = Disk::open_or_make(folder, true)?;
+        let (mut disk, present) = Disk::read(folder, true)?;
         let writes = records
             .map
             .iter()
@@ -243,8 +261,12 @@ impl Summary {
     }
 }
 
-fn load(folder: &Path, db: &sled::Db, new: bool) -> Result<(Records, Summary), StoreError> {
-    let mut records = Records::default();
+fn load(
+    folder: &Path,
+    db: &sled::Db,
+    new: bool,
+    mut found: impl FnMut(&str, Record),
+) -> Result<(Revision, Summary), StoreError> {
     let mut counted = Summary::default();
     let mut stated = None;
     for item in db.iter() {
@@ -256,13 +278,13 @@ fn load(folder: &Path, db: &sled::Db, new: bool) -> Result<(Records, Summary), S
             stated = Some(record);
         } else {
             counted.add(key, &record);
-            records.map.insert(key.into(), Arc::new(record));
+            found(key, record);
         }
     }
     let stated = match stated {
         Some(stated) => stated,
         // Just being made.
-        None if new => return Ok((records, counted)),
+        None if new => return Ok((Revision::default(), counted)),
         None => return Err(StoreError::Corrupt("its summary is missing".to_owned())),
     };
     let summary: Summary = serde_json::from_slice(&stated.value)
@@ -273,8 +295,7 @@ fn load(folder: &Path, db: &sled::Db, new: bool) -> Result<(Records, Summary), S
             counted.count, summary.count
         )));
     }
-    records.revision = stated.revision;
-    Ok((records, summary))
+    Ok((stated.revision, summary))
 }
 
 pub(crate) fn remove_files(folder: &Path, which: fn(&str) -> bool) -> Result<(), StoreError> {

@@ -133,7 +133,7 @@ pub(super) fn compacted(
     if let Err(error) = exchanged.and(remove_import(places)) {
         tracing::warn!(%error, "the database was not compacted");
     }
-    Ok(Disk::open(&old)?.0)
+    Disk::open_known(&old)
 }
 
 pub(super) fn behind(found: Revision, committed: Revision) -> StoreError {
