@@ -1,6 +1,9 @@
 //! Brings the database up to what the tail has, writes exports and compacts: on a thread of its own, so that no commit waits for it. What is
 //! written and removed again in between, as most orders are, never reaches the database.
 
+#[cfg(test)]
+mod tests;
+
 use super::disk::{Disk, check_space};
 use super::record::{Records, Revision, Writes};
 use super::recovery::{Places, behind, compacted};
