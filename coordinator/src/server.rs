@@ -11,7 +11,7 @@ mod enrollment;
 pub(crate) mod gate;
 mod http2;
 pub(crate) mod listener;
-mod operator;
+pub(crate) mod operator;
 mod status;
 mod thread;
 mod transfers;

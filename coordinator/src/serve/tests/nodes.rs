@@ -1,9 +1,12 @@
 //! Nodes from their token to their end.
 
 use super::bench::*;
-use quorate_pki::{KeyRequest, client_config};
+use crate::server::operator::OperatorService;
+use crate::server::{Caller, Peer};
+use quorate_pki::{Identity, KeyRequest, Role, client_config};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
+use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use rustls_pki_types::ServerName;
 use std::sync::Arc;
@@ -81,6 +84,28 @@ async fn a_hello_of_another_node_is_refused() {
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert_eq!(session.next().await, None);
     assert!(!bench.listed("n1").await.connected && !bench.listed("n2").await.connected);
+}
+
+#[tokio::test]
+async fn a_node_is_out_though_the_caller_left_during_the_commit() {
+    let bench = Bench::new().await;
+    let mut session = bench.node("n1").await.session().await;
+    let mut request = tonic::Request::new(RevokeNodeRequest { name: "n1".into() });
+    request.extensions_mut().insert(Peer {
+        address: bench.daemon.session_address,
+        caller: Some(Arc::new(Caller {
+            identity: Identity::new(Role::Admin, "alice").unwrap(),
+            serial: String::new(),
+            expires: std::time::SystemTime::now(),
+        })),
+    });
+    let service = OperatorService::new(bench.daemon.parts.clone());
+    tokio::select! {
+        biased;
+        _ = service.revoke_node(request) => panic!("it was not cut short"),
+        () = std::future::ready(()) => {}
+    }
+    assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
 }
 
 #[tokio::test]
