@@ -47,7 +47,10 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
     let handed_out = n1.ok(JOIN_LINE)?;
     let access = Access::kubernetes(n1)?;
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(&own))?;
+    // Two hosts install packages while Kubernetes still settles: with many handshakes too, two cores leave the API server behind.
+    load.handshake_every(10.try_into()?);
     fleet.apply(&file(&own, &["w1"], &BALANCERS)?, FORM)?;
+    load.handshake_every(2.try_into()?);
     load.at_rate(DENSE);
 
     for (from, to) in [(&own, &lb1), (&lb1, &lb2)] {
