@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-/// The longest that clients may be held: etcd's and Kubernetes' own clients and health checks wait for two seconds and more.
+/// The longest that a hold lasts by itself: etcd's and Kubernetes' own clients and health checks wait for two seconds and more.
 pub const LONGEST: Duration = Duration::from_millis(1000);
 /// How long what needs the hold may take to begin: it has the rest of [`LONGEST`].
 const BEGINS_WITHIN: Duration = Duration::from_millis(700);
