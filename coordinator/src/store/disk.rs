@@ -63,7 +63,7 @@ impl Disk {
         Disk::read(folder, false)
     }
 
-    /// Checks all of it too, for who has the records already: the memory of a second copy would not be given back.
+    /// Checks all of it too, for who has the records already and needs no second copy in memory.
     pub fn open_known(folder: &Path) -> Result<Self, StoreError> {
         Ok(Disk::open_or_make(folder, false, |_, _| {})?.0)
     }
