@@ -3,7 +3,19 @@
 use crate::v1::Problem;
 use std::fmt;
 
+/// The code for a container or a service that exits each time it is started.
+pub const CRASH_LOOP: &str = "crash-loop";
+/// The code for a pod whose containers cannot be started: an image cannot be pulled, or a volume cannot be mounted.
+pub const POD_CANNOT_START: &str = "pod-cannot-start";
+/// The code for an add-on manifest that the API server rejects as invalid.
+pub const MANIFESTS_REFUSED: &str = "manifests-refused";
+
 impl Problem {
+    /// Whether an order that failed with this problem would fail the same way if it were run again.
+    pub fn is_permanent(&self) -> bool {
+        [CRASH_LOOP, POD_CANNOT_START, MANIFESTS_REFUSED].contains(&self.code.as_str())
+    }
+
     pub fn new(code: &str, what: impl Into<String>) -> Self {
         Problem {
             code: code.to_owned(),

@@ -151,6 +151,11 @@ impl Ground<'_> {
                 digest: intent.manifests.clone()?.0,
                 manifests: spec.manifests.clone(),
                 wait_seconds: MANIFEST_WAIT_SECONDS,
+                nodes: intent
+                    .nodes
+                    .iter()
+                    .filter(|it| it.member || it.worker)
+                    .count() as u32,
             }),
             SideStep::ConfigureNode { node, .. } => Action::ConfigureNode(ConfigureNode {
                 digest: intent

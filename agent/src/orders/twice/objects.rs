@@ -37,8 +37,14 @@ pub fn apply_manifests() -> Case {
             yaml: MANIFEST.into(),
         }],
         wait_seconds: 60,
+        nodes: 0,
     };
-    case(Kubeadm, Action::ApplyManifests(order), is_control_plane)
+    case(Kubeadm, Action::ApplyManifests(order), |world| {
+        is_control_plane(world);
+        let scaled_down = json!({"metadata": {"name": "web"}, "spec": {"replicas": 0}});
+        let path = "/apis/apps/v1/namespaces/default/deployments/web";
+        world.api.put(path, scaled_down);
+    })
 }
 
 pub fn configure_node() -> Case {
