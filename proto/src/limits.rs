@@ -2,8 +2,8 @@
 
 /// What this version's agent knows to do. Grows with each order, and each condition of one, that an older agent would fail at or not
 /// keep: the coordinator then waits, and says whom to upgrade. 1: the hand-over of etcd's leadership, removals of what never started.
-/// 2: drills.
-pub const PROTOCOL: u32 = 2;
+/// 2: drills. 3: importing images on a node that is installed already.
+pub const PROTOCOL: u32 = 3;
 /// Largest message of the control stream and of an operator's call: a cluster file with its add-on manifests fits.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// An epoch's upper bits are the tenure: when the coordinator was last restored from a backup, 0 if never. The lower bits grow with

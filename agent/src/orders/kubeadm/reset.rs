@@ -45,6 +45,7 @@ mod tests {
             manifests: "m".to_owned(),
             configured_nodes: [("n".to_owned(), "d".to_owned())].into(),
             stopped: "c".to_owned(),
+            images: "a".to_owned(),
         };
         forget(&mut marks);
         let expected = Marks {

@@ -99,6 +99,7 @@ impl Ground<'_> {
             apt: spec.apt.clone(),
             hold: spec.hold,
             containerd,
+            ..Install::default()
         })
     }
 }
