@@ -3,6 +3,7 @@
 use crate::formation::says_nothing_to_do;
 use crate::kubernetes::{FORM, all_ready};
 use anyhow::{Result, ensure};
+use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::apt_source::AptSource;
 use quorate_tests::product::{Fleet, kubernetes, kubernetes_debs};
@@ -14,17 +15,16 @@ const PACKAGES: [&str; 3] = ["kubeadm", "kubectl", "kubelet"];
 const FAILS: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn kubernetes_comes_from_its_own_source() -> Result<()> {
-    let Some(folder) = kubernetes::given_or_skip("kubernetes_comes_from_its_own_source")? else {
-        return Ok(());
-    };
+    let folder = kit::folder()?;
     let debs = kubernetes_debs::build(&folder)?;
     let lab = Lab::open()?;
     let upstream = AptSource::serve_flat(&lab, debs.folder.path())?;
     let debian = AptSource::serve(&lab, &folder.join("debs"))?;
     let fleet = Fleet::new(lab, &["n1", "w1"])?;
     // No registry can be reached.
-    kubernetes::add_parts(&fleet, &folder, &["images"])?;
+    kubernetes::add_parts(&fleet, &["images"])?;
     for node in &fleet.nodes {
         name_debian(node, &debian)?;
     }

@@ -18,12 +18,9 @@ const AWAY: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_secs(2);
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn pods_outlive_the_coordinator_the_load_balancer_and_a_control_plane() -> Result<()> {
-    let test = "pods_outlive_the_coordinator_the_load_balancer_and_a_control_plane";
-    let Some(folder) = kubernetes::given_or_skip(test)? else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "n2", "n3", "w1", "lb"])?;
+    let fleet = fleet(&["n1", "n2", "n3", "w1", "lb"])?;
     let text = kubernetes::file(&fleet, "prod", &["n1", "n2", "n3"], &["w1"], Some("lb"))?;
     fleet.apply(&with_policy(&text, "{policy: fence}"), FORM)?;
     all_ready(&fleet, &ALL)?;

@@ -89,8 +89,7 @@ pub fn placed(n1: &Host) -> Result<Vec<String>> {
 
 pub fn run_on_one(fleet: &Fleet, on_control_planes: bool) -> Result<String> {
     let n1 = fleet.node("n1")?;
-    let folder = kubernetes::given()?.context("QUORATE_KUBERNETES")?;
-    let text = workload(&kubernetes::sandbox_image(&folder)?, on_control_planes);
+    let text = workload(&kubernetes::sandbox_image()?, on_control_planes);
     n1.write("/root/workload.yaml", text, 0o644)?;
     kubernetes::kubectl(n1, &["apply", "-f", "/root/workload.yaml"])?;
     eventually(BACK, "both pods to run on one node", || {
@@ -132,7 +131,7 @@ pub fn taken_back(fleet: &Fleet, node: &str) -> Result<()> {
 }
 
 /// Waits until both run on `to`, and says how long that took from `since`.
-fn moved(fleet: &Fleet, to: &str, since: Instant) -> Result<Duration> {
+pub fn moved(fleet: &Fleet, to: &str, since: Instant) -> Result<Duration> {
     let n1 = fleet.node("n1")?;
     let mut said = Value::Null;
     eventually(ELSEWHERE * 2, &format!("the pods to run on {to}"), || {
@@ -146,17 +145,14 @@ fn moved(fleet: &Fleet, to: &str, since: Instant) -> Result<Duration> {
     })
 }
 
-fn other(worker: &str) -> &'static str {
+pub fn other(worker: &str) -> &'static str {
     if worker == "w1" { "w2" } else { "w1" }
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn pods_of_a_dead_worker_run_elsewhere_within_thirty_seconds() -> Result<()> {
-    let name = "pods_of_a_dead_worker_run_elsewhere_within_thirty_seconds";
-    let Some(folder) = kubernetes::given_or_skip(name)? else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "w1", "w2"])?;
+    let fleet = fleet(&["n1", "w1", "w2"])?;
     let text = kubernetes::file(&fleet, "prod", &["n1"], &["w1", "w2"], None)?;
     let start = Instant::now();
     fleet.apply(&with_policy(&text, "{policy: taint}"), FORM)?;
@@ -250,12 +246,9 @@ const PURGED: Duration = Duration::from_secs(300 + 120);
 
 /// Removed by the cluster's policy, as `quorate node remove --dead` would; then no other one, as the rest could not do without it.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_worker_that_stays_dead_is_removed_by_itself() -> Result<()> {
-    let Some(folder) = kubernetes::given_or_skip("a_worker_that_stays_dead_is_removed_by_itself")?
-    else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "w1", "w2"])?;
+    let fleet = fleet(&["n1", "w1", "w2"])?;
     let text = kubernetes::file(&fleet, "prod", &["n1"], &["w1", "w2"], None)?;
     let policy = "{policy: purge, purgeAfter: 5m, minHealthyWorkers: 1}";
     fleet.apply(&with_policy(&text, policy), FORM)?;

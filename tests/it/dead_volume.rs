@@ -34,13 +34,9 @@ spec:
 ";
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn the_volume_of_a_dead_worker_is_attached_elsewhere() -> Result<()> {
-    let Some(folder) =
-        kubernetes::given_or_skip("the_volume_of_a_dead_worker_is_attached_elsewhere")?
-    else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &ALL)?;
+    let fleet = fleet(&ALL)?;
     let text = kubernetes::file(&fleet, "prod", &ALL[..1], &ALL[1..], None)?;
     fleet.apply(&with_policy(&text, "{policy: fence}"), FORM)?;
     all_ready(&fleet, &ALL)?;

@@ -16,12 +16,9 @@ const TERMINATING: u16 = 7004;
 const SECOND: u16 = 7006;
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_foreign_load_balancer_leads_to_real_control_planes() -> Result<()> {
-    let test = "a_foreign_load_balancer_leads_to_real_control_planes";
-    let Some(folder) = kubernetes::given_or_skip(test)? else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "n2", "n3", "w1"])?;
+    let fleet = fleet(&["n1", "n2", "n3", "w1"])?;
     let balancer = fleet.lab.host("balancer")?;
     haproxy::install(&fleet.lab, &balancer)?;
     let members = hosts(&fleet, &MEMBERS)?;

@@ -99,11 +99,9 @@ fn on_ipv6(fleet: &Fleet, members: &[&Host]) -> Result<()> {
 
 /// The networks of pods and services are left to quorate.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn control_planes_form_on_ipv6_alone() -> Result<()> {
-    let Some(folder) = kubernetes::given_or_skip("control_planes_form_on_ipv6_alone")? else {
-        return Ok(());
-    };
-    let fleet = real::fleet(&folder, &MEMBERS)?;
+    let fleet = real::fleet(&MEMBERS)?;
     let mut text = kubernetes::file(&fleet, CLUSTER, &MEMBERS, &[], None)?;
     // The folder's own pod network knows IPv4 alone.
     text = text.replace("addons: [cni.yaml]", "addons: []");

@@ -1,4 +1,4 @@
-//! The same on real Kubernetes, where a folder of its binaries and images is given (`QUORATE_KUBERNETES`).
+//! Forming Kubernetes clusters, also when machines die meanwhile.
 
 use crate::formation::{held_voters, says_nothing_to_do};
 use crate::{drill, power, secrets};
@@ -7,19 +7,18 @@ use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::load::{Access, serves_as};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Real control planes on two cores.
 pub const FORM: Duration = Duration::from_secs(540);
 
-pub fn fleet(folder: &Path, nodes: &[&str]) -> Result<Fleet> {
-    kubernetes::fleet(Lab::open()?, folder, nodes)
+pub fn fleet(nodes: &[&str]) -> Result<Fleet> {
+    kubernetes::fleet(Lab::open()?, nodes)
 }
 
 pub fn all_ready(fleet: &Fleet, names: &[&str]) -> Result<()> {
     eventually(Duration::from_secs(120), "all nodes to be Ready", || {
-        let nodes = kubernetes::nodes(fleet.node("n1")?)?;
+        let nodes = kubernetes::nodes(fleet.node(names[0])?)?;
         let mut ready: Vec<String> = nodes.into_iter().filter(|n| n.1).map(|n| n.0).collect();
         ready.sort();
         if ready == names {
@@ -74,13 +73,9 @@ fn etcd_needs_its_data(fleet: &Fleet, members: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn three_control_planes_a_worker_and_a_load_balancer() -> Result<()> {
-    let Some(folder) =
-        kubernetes::given_or_skip("three_control_planes_a_worker_and_a_load_balancer")?
-    else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "n2", "n3", "w1", "lb"])?;
+    let fleet = fleet(&["n1", "n2", "n3", "w1", "lb"])?;
     let text = kubernetes::file(&fleet, "prod", &["n1", "n2", "n3"], &["w1"], Some("lb"))?;
     let start = Instant::now();
     fleet.apply(&text, FORM)?;
@@ -204,11 +199,9 @@ fn stops_starts_and_survives_a_power_cut(fleet: &Fleet) -> Result<()> {
 
 /// The measured failure of plain kubeadm: after a joiner died no control plane can join any more.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
-    let Some(folder) = kubernetes::given_or_skip("a_dead_control_plane_join_is_cleaned_up")? else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "n2", "n3"])?;
+    let fleet = fleet(&["n1", "n2", "n3"])?;
     let one = kubernetes::file(&fleet, "prod", &["n1"], &[], None)?;
     fleet.apply(&one, FORM)?;
     let operation = begin_three(&fleet)?;
@@ -245,13 +238,9 @@ fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
 
 /// Its etcd has a learner by then, and Kubernetes none of its first objects.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_founder_loses_power_while_its_api_server_starts() -> Result<()> {
-    let Some(folder) =
-        kubernetes::given_or_skip("a_founder_loses_power_while_its_api_server_starts")?
-    else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "n2", "n3"])?;
+    let fleet = fleet(&["n1", "n2", "n3"])?;
     let operation = begin_three(&fleet)?;
     let n1 = fleet.node("n1")?;
     eventually(FORM, "a learner", || {

@@ -1,4 +1,4 @@
-//! Tests on real hosts; need root.
+//! Tests on real hosts, which need root. `tests/run` skips those marked `#[ignore]`, and `tests/run full` runs them too.
 
 mod apt_source;
 mod apt_source_kubernetes;
@@ -14,6 +14,7 @@ mod faults;
 mod formation;
 mod ipv6;
 mod kubernetes;
+mod lifecycle;
 mod load;
 mod orphans;
 mod power;

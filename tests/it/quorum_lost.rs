@@ -78,6 +78,7 @@ fn no_member_is_removed(fleet: &Fleet) -> Result<()> {
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_lost_quorum_is_given_up_and_members_join_again() -> Result<()> {
     let mut fleet = fleet(&THREE)?;
     let text = file::etcd(CLUSTER, &hosts(&fleet, &THREE)?, None);

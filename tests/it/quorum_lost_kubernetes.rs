@@ -6,7 +6,8 @@ use crate::kubernetes::{FORM, all_ready, fleet};
 use crate::quorum_lost::{ready, recovered, reinstalled};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
-use quorate_tests::product::kubernetes;
+use quorate_tests::product::{Fleet, kubernetes};
+use serde_json::Value;
 use std::time::Duration;
 
 const CLUSTER: &str = "prod";
@@ -20,7 +21,7 @@ fn kubectl(host: &Host, words: &[&str]) -> Result<Output> {
 }
 
 /// The API server may just have come back.
-fn done(host: &Host, words: &[&str]) -> Result<String> {
+pub fn done(host: &Host, words: &[&str]) -> Result<String> {
     eventually(SOON, &format!("kubectl {words:?}"), || {
         let output = kubectl(host, words)?;
         ensure!(output.success(), "{output:?}");
@@ -28,18 +29,32 @@ fn done(host: &Host, words: &[&str]) -> Result<String> {
     })
 }
 
-fn holds(host: &Host, map: &str) -> Result<bool> {
+pub fn holds(host: &Host, map: &str) -> Result<bool> {
     let all = done(host, &["get", "configmaps", "-o", "name"])?;
     Ok(all.lines().any(|line| line == format!("configmap/{map}")))
 }
 
-#[test]
-fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<()> {
-    let test = "control_planes_are_recovered_from_a_survivor_and_from_a_snapshot";
-    let Some(folder) = kubernetes::given_or_skip(test)? else {
-        return Ok(());
+/// Takes a snapshot, and returns its ID and one of these nodes that stores it.
+pub fn snapshot_on(fleet: &Fleet, nodes: &[&str]) -> Result<(String, String)> {
+    let stored = || {
+        let list = fleet.json(&["snapshot", "list", "--cluster", CLUSTER])?;
+        let lines = list["snapshots"].as_array().context("no snapshots")?;
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let pair = |line: &Value| (text(&line["snapshot"]["id"]), text(&line["node"]));
+        anyhow::Ok(lines.iter().map(pair).collect::<Vec<_>>())
     };
-    let mut fleet = fleet(&folder, &["n1", "n2", "n3"])?;
+    let before = stored()?;
+    fleet.quorate(&["snapshot", "create", "--cluster", CLUSTER])?;
+    eventually(SOON, "the new snapshot to be listed", || {
+        let wanted = |it: &(String, String)| !before.contains(it) && nodes.contains(&it.1.as_str());
+        Ok(stored()?.into_iter().find(wanted))
+    })
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<()> {
+    let mut fleet = fleet(&["n1", "n2", "n3"])?;
     let text = kubernetes::file(&fleet, CLUSTER, &["n1", "n2", "n3"], &[], None)?;
     fleet.apply(&with_policy(&text, FENCE), FORM)?;
     done(fleet.node("n1")?, &["create", "configmap", "kept"])?;
@@ -75,14 +90,7 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     )?;
     ensure!(labelled.contains("node/n2"), "with a zone: {labelled}");
 
-    fleet.quorate(&["snapshot", "create", "--cluster", CLUSTER])?;
-    let id = eventually(SOON, "the snapshot on n1", || {
-        let list = fleet.json(&["snapshot", "list", "--cluster", CLUSTER])?;
-        let lines = list["snapshots"].as_array().context("no snapshots")?;
-        let newest = lines.iter().find(|line| line["node"] == "n1");
-        let id = newest.and_then(|line| line["snapshot"]["id"].as_str());
-        Ok(id.map(str::to_owned))
-    })?;
+    let (id, _) = snapshot_on(&fleet, &["n1"])?;
     done(n1, &["create", "configmap", "late"])?;
     let words = format!("--snapshot {id} --from-member n1");
     let plan = ready(&fleet, &["--snapshot", &id, "--from-member", "n1"])?;

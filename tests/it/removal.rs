@@ -101,6 +101,7 @@ pub fn leader(host: &Host) -> Result<String> {
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn the_leader_leaves_comes_back_and_a_dead_member_is_replaced() -> Result<()> {
     let mut fleet = fleet_alone(&["n1", "n2", "n3", "lb1"])?;
     let three = ["n1", "n2", "n3"];

@@ -12,7 +12,6 @@ use quorate_tests::lab::eventually;
 use quorate_tests::product::load::{Access, DENSE, Load, RATE, Target};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
 use serde_json::json;
-use std::path::Path;
 use std::time::Duration;
 
 const CLUSTER: &str = "prod";
@@ -21,12 +20,9 @@ const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 const LEADS: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
-    let test = "control_planes_and_a_worker_leave_and_are_replaced";
-    let Some(folder) = kubernetes::given_or_skip(test)? else {
-        return Ok(());
-    };
-    let mut fleet = fleet(&folder, &["n1", "n2", "n3", "w1", "lb"])?;
+    let mut fleet = fleet(&["n1", "n2", "n3", "w1", "lb"])?;
     let whole = kubernetes::file(&fleet, CLUSTER, &MEMBERS, &["w1"], Some("lb"))?;
     fleet.apply(&whole, FORM)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1"])?;
@@ -79,12 +75,9 @@ fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn living_control_planes_are_replaced_unnoticed() -> Result<()> {
-    let Some(folder) = kubernetes::given_or_skip("living_control_planes_are_replaced_unnoticed")?
-    else {
-        return Ok(());
-    };
-    let mut fleet = fleet(&folder, &["n1", "n2", "n3", "n4", "lb"])?;
+    let mut fleet = fleet(&["n1", "n2", "n3", "n4", "lb"])?;
     fleet.apply(
         &kubernetes::file(&fleet, CLUSTER, &MEMBERS, &[], Some("lb"))?,
         FORM,
@@ -113,14 +106,14 @@ fn living_control_planes_are_replaced_unnoticed() -> Result<()> {
     none_failed(&load.finish()?).context("another machine took the place of one")?;
     held_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     listed(&fleet, &["n1", "n2", "n4"])?;
-    leaves_without_its_kubelet(&fleet, &folder, "n4")?;
+    leaves_without_its_kubelet(&fleet, "n4")?;
     listed(&fleet, &["n1", "n2"])
 }
 
 /// Nobody tells that its pod has ended.
-fn leaves_without_its_kubelet(fleet: &Fleet, folder: &Path, name: &str) -> Result<()> {
+fn leaves_without_its_kubelet(fleet: &Fleet, name: &str) -> Result<()> {
     let other = fleet.node("n2")?;
-    let image = kubernetes::sandbox_image(folder)?;
+    let image = kubernetes::sandbox_image()?;
     let there = json!({"spec": {"nodeName": name, "terminationGracePeriodSeconds": 1}}).to_string();
     kubernetes::kubectl(
         other,

@@ -88,6 +88,7 @@ fn settled(fleet: &Fleet, access: &Access, load: &Load, from: &Target, to: &Targ
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn an_endpoint_moves_between_a_member_load_balancers_and_names() -> Result<()> {
     let fleet = fleet_alone(&["n1", "n2", "n3", "lb1", "lb2"])?;
     let members: Vec<&Host> = hosts(&fleet, &MEMBERS)?;

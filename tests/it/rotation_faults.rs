@@ -56,6 +56,7 @@ impl Scene {
 
 /// One cluster, formed once.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn an_endpoint_moves_whatever_happens_and_certificates_change() -> Result<()> {
     let scene = Scene::new()?;
     whatever_happens(&scene)?;

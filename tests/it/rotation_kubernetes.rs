@@ -23,12 +23,9 @@ const JOIN: Duration = Duration::from_secs(180);
 const JOIN_LINE: [&str; 4] = ["kubeadm", "token", "create", "--print-join-command"];
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
-    let Some(folder) = kubernetes::given_or_skip("a_control_plane_moves_behind_load_balancers")?
-    else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "n2", "n3", "w1", "w2", "lb1", "lb2"])?;
+    let fleet = fleet(&["n1", "n2", "n3", "w1", "w2", "lb1", "lb2"])?;
     let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
     let target = |name: &str| anyhow::Ok(Target::ip(fleet.node(name)?, 6443));
     let (own, lb1, lb2) = (target("n1")?, target("lb1")?, target("lb2")?);
@@ -90,7 +87,7 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
     // What joins now is told the new endpoint: by quorate, and by kubeadm itself.
     fleet.apply(&file(&lb2, &["w1", "w2"], &BALANCERS)?, FORM)?;
     let reissued = handed_out.replace(&own.to_string(), &lb2.to_string());
-    join_by_hand(&fleet, &folder, &lb2, &reissued)?;
+    join_by_hand(&fleet, &lb2, &reissued)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1", "w2", "w3"])?;
     approved(n1, &["n1", "n2", "n3", "w1", "w2"])?;
     // Nobody would bring it along.
@@ -137,13 +134,9 @@ fn from_name_to_name(fleet: &Fleet, access: &Access, from: &Target) -> Result<()
 
 /// Rollbacks, deaths, an absent control plane, and a name with another port: the etcd distribution's tests, on real Kubernetes.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_control_plane_moves_whatever_happens_meanwhile() -> Result<()> {
-    let Some(folder) =
-        kubernetes::given_or_skip("a_control_plane_moves_whatever_happens_meanwhile")?
-    else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "n2", "n3", "w1", "lb1", "lb2"])?;
+    let fleet = fleet(&["n1", "n2", "n3", "w1", "lb1", "lb2"])?;
     let target = |name: &str| anyhow::Ok(Target::ip(fleet.node(name)?, 6443));
     let (one, two) = (target("lb1")?, target("lb2")?);
     let at = Some(one.to_string());
@@ -241,14 +234,9 @@ fn callers(node: &Host, target: &Target) -> Result<String> {
 }
 
 /// An administrator's fresh machine, with the line that kubeadm prints.
-fn join_by_hand(
-    fleet: &Fleet,
-    folder: &std::path::Path,
-    endpoint: &Target,
-    reissued: &str,
-) -> Result<()> {
+fn join_by_hand(fleet: &Fleet, endpoint: &Target, reissued: &str) -> Result<()> {
     let host = fleet.lab.host("w3")?;
-    by_hand::prepare_worker(&host, folder)?;
+    by_hand::prepare_worker(&host)?;
     let shown = endpoint::show(fleet, CLUSTER)?.to_string();
     ensure!(
         shown.contains(&format!("kubeadm join {endpoint}")),

@@ -95,12 +95,9 @@ fn held(fleet: &Fleet, why: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_worker_stays_until_ceph_can_do_without_it() -> Result<()> {
-    let test = "a_worker_stays_until_ceph_can_do_without_it";
-    let Some(folder) = kubernetes::given_or_skip(test)? else {
-        return Ok(());
-    };
-    let fleet = fleet(&folder, &["n1", "w1", "w2"])?;
+    let fleet = fleet(&["n1", "w1", "w2"])?;
     let text = kubernetes::file(&fleet, CLUSTER, &["n1"], &["w1", "w2"], None)?;
     fleet.apply(&format!("{text}{STORAGE}"), FORM)?;
     all_ready(&fleet, &["n1", "w1", "w2"])?;
@@ -112,7 +109,7 @@ fn a_worker_stays_until_ceph_can_do_without_it() -> Result<()> {
     // Nobody answers: there is no toolbox.
     let begun = fleet.quorate(&["node", "remove", "w2", "--yes", "--no-wait"])?;
     held(&fleet, &["storage does not say", "rook-ceph"])?;
-    let text = toolbox(&kubernetes::sandbox_image(&folder)?);
+    let text = toolbox(&kubernetes::sandbox_image()?);
     n1.write("/root/toolbox.yaml", text, 0o644)?;
     kubernetes::kubectl(n1, &["apply", "-f", "/root/toolbox.yaml"])?;
     held(

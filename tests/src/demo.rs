@@ -1,67 +1,79 @@
-//! `tests/run demo`: what a newcomer sees first. Fresh hosts, the packages, one file, one command, the status.
+//! `tests/run demo`: forms a cluster on fresh hosts from the packages and one file, and leaves it running.
 
+use crate::kit;
 use crate::lab::{Host, Lab};
-use crate::product::kubernetes;
-use crate::product::{Fleet, file};
+use crate::product::{Fleet, file, kubernetes, workload};
 use anyhow::{Context, Result, ensure};
 use std::process::Stdio;
+use std::time::Duration;
 
-const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+const CONTROL_PLANES: [&str; 3] = ["n1", "n2", "n3"];
 
-pub fn run() -> Result<()> {
+const NEXT_STEPS: &str = "
+The cluster is running: control planes n1, n2 and n3, worker w1, load balancer lb, and the coordinator on co.
+
+  kubectl        tests/run lab sh n1 kubectl get pods --all-namespaces
+  quorate        tests/run lab sh co quorate check
+  a shell        tests/run lab sh co        (the cluster file is /root/cluster.yaml)
+  take it down   tests/run lab down
+
+The next demo or test run also takes it down.";
+
+pub fn kubernetes() -> Result<()> {
     let lab = Lab::open()?;
-    match kubernetes::given()? {
-        Some(folder) => {
-            println!("Kubernetes: from {}", folder.display());
-            let fleet = Fleet::new(lab, &["n1", "n2", "n3", "w1", "lb"])?;
-            let debs = fleet.lab.debs(&["haproxy"])?;
-            fleet.add_artifacts(&debs)?;
-            kubernetes::add_artifacts(&fleet, &folder)?;
-            let text = kubernetes::file(&fleet, "demo", &MEMBERS, &["w1"], Some("lb"))?;
-            show(&fleet, &text)
-        }
-        None => {
-            println!(
-                "etcd from Debian's packages (QUORATE_KUBERNETES names no folder of Kubernetes binaries and images)"
-            );
-            let fleet = Fleet::new(lab, &["n1", "n2", "n3", "lb"])?;
-            let debs = fleet.lab.debs(&["etcd-server", "etcd-client", "haproxy"])?;
-            fleet.add_artifacts(&debs)?;
-            let members: Vec<&Host> = MEMBERS
-                .iter()
-                .map(|name| fleet.node(name))
-                .collect::<Result<_>>()?;
-            let text = file::etcd("demo", &members, Some(fleet.node("lb")?));
-            show(&fleet, &text)
-        }
-    }
+    let folder = kit::folder()?;
+    println!(
+        "Kubernetes {} from {}",
+        kit::version(&folder)?,
+        folder.display()
+    );
+    println!("Booting six hosts, installing quorate and enrolling the nodes.");
+    let mut fleet = Fleet::new(lab, &["n1", "n2", "n3", "w1", "lb"])?;
+    kubernetes::add_artifacts(&fleet)?;
+    let text = kubernetes::file(&fleet, "demo", &CONTROL_PLANES, &["w1"], Some("lb"))?;
+    form(&fleet, &text)?;
+
+    let n1 = fleet.node("n1")?;
+    println!("\nStarting the Deployment hello on the worker, and the pod client on {n1}.");
+    workload::deploy(n1)?;
+    workload::answer(n1)?;
+    show(n1, "kubectl", &["get", "nodes"])?;
+    show(n1, "kubectl", &["get", "pods", "-o", "wide"])?;
+    show(n1, "kubectl", &workload::REQUEST)?;
+    fleet.lab.keep();
+    println!("{NEXT_STEPS}");
+    Ok(())
 }
 
-fn show(fleet: &Fleet, text: &str) -> Result<()> {
+/// Forms an etcd cluster from Debian's packages, and takes it down again.
+pub fn etcd() -> Result<()> {
+    let fleet = Fleet::new(Lab::open()?, &["n1", "n2", "n3", "lb"])?;
+    fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client", "haproxy"])?)?;
+    let members: Vec<&Host> = fleet.nodes.iter().take(3).collect();
+    form(
+        &fleet,
+        &file::etcd("demo", &members, Some(fleet.node("lb")?)),
+    )
+}
+
+fn form(fleet: &Fleet, text: &str) -> Result<()> {
+    let quorate = |arguments: &[&str]| show(&fleet.coordinator, "quorate", arguments);
     let file = fleet.write_file("cluster.yaml", text)?;
     println!("\n$ cat cluster.yaml\n{text}");
-    seen(fleet, &["nodes"])?;
-    seen(fleet, &["plan", "-f", &file])?;
-    seen(fleet, &["apply", "-f", &file, "--yes"])?;
-    fleet.wait_health("demo", "healthy", std::time::Duration::from_secs(120))?;
-    seen(fleet, &["status"])
+    quorate(&["nodes"])?;
+    quorate(&["apply", "-f", &file, "--yes", "--timeout", "20m"])?;
+    fleet.wait_health("demo", "healthy", Duration::from_secs(120))?;
+    quorate(&["status"])
 }
 
-/// Runs with this terminal, and shows the command first.
-fn seen(fleet: &Fleet, arguments: &[&str]) -> Result<()> {
-    println!("\n$ quorate {}", arguments.join(" "));
-    let words: Vec<&str> = std::iter::once("quorate")
-        .chain(arguments.iter().copied())
-        .collect();
-    let mut command = fleet.coordinator.command(&words)?;
-    let status = command
-        .stdin(Stdio::null())
-        .status()
-        .context("cannot run quorate")?;
-    ensure!(
-        status.success(),
-        "quorate {} ended with {status}",
-        arguments.join(" ")
-    );
+/// Prints a command, and runs it with this terminal.
+fn show(host: &Host, program: &str, arguments: &[&str]) -> Result<()> {
+    let line = format!("{program} {}", arguments.join(" "));
+    println!("\n$ {line}");
+    let mut command = host.command([program].iter().chain(arguments))?;
+    command.envs(std::env::var_os("TERM").map(|it| ("TERM", it)));
+    let status = command.stdin(Stdio::null()).status();
+    let status = status.with_context(|| format!("cannot run {program}"))?;
+    ensure!(status.success(), "{line} ended with {status}");
     Ok(())
 }

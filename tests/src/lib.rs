@@ -4,6 +4,7 @@
 pub mod bench;
 pub mod demo;
 pub mod faults;
+pub mod kit;
 pub mod lab;
 mod preload;
 pub mod product;

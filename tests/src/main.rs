@@ -13,6 +13,7 @@ use quorate_tests::bench::fleet::Part;
 use quorate_tests::faults::{self, distribution::Distribution};
 use quorate_tests::lab::Lab;
 use quorate_tests::simulation::command;
+use quorate_tests::{demo, kit};
 
 /// Simulated agents and clients share their processors with what is measured.
 #[global_allocator]
@@ -45,8 +46,14 @@ enum Verb {
     Down { names: Vec<String> },
     /// Show the hosts there are
     List,
-    /// Show what the product can do
-    Demo,
+    /// Form a cluster on fresh hosts
+    Demo {
+        /// kubeadm leaves a Kubernetes cluster running; etcd forms an etcd cluster and removes it
+        #[arg(default_value = "kubeadm", hide_possible_values = true)]
+        distribution: Distribution,
+    },
+    /// Print the folder of Kubernetes that hosts install from, and pack it if it is not there yet
+    Kubernetes,
     /// Run the coordinator and its agents through simulated schedules of faults; needs no hosts
     Simulate(Simulate),
     /// Break things at every step of every operation on real hosts, and print what came of it
@@ -186,7 +193,11 @@ fn main() -> Result<()> {
         Verb::Sh { name, command } => sh(&name, command),
         Verb::Down { names } => down(&names),
         Verb::List => list(),
-        Verb::Demo => quorate_tests::demo::run(),
+        Verb::Demo { distribution } => match distribution {
+            Distribution::Kubeadm => demo::kubernetes(),
+            Distribution::Etcd => demo::etcd(),
+        },
+        Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
         Verb::Faults(asked) => faults::run(&faults::Wanted {
             only: asked.only,
             distribution: asked.distribution,

@@ -1,6 +1,7 @@
 //! `tests/run bench agent`: what the packaged agent costs a real host while nothing happens.
 
 use super::{CLUSTER, NODES};
+use crate::kit;
 use crate::lab::{Host, Lab};
 use crate::product::{Fleet, file, kubernetes};
 use crate::sim::usage::kib_of;
@@ -68,8 +69,8 @@ fn form() -> Result<(Fleet, [&'static str; 3])> {
     let lab = Lab::open()?;
     let debs = lab.debs(&["etcd-server", "etcd-client", "haproxy"])?;
     let fleet = Fleet::new(lab, &NODES)?;
-    let (text, roles) = if let Some(folder) = kubernetes::given()? {
-        kubernetes::add_artifacts(&fleet, &folder)?;
+    let (text, roles) = if kit::given()?.is_some() {
+        kubernetes::add_artifacts(&fleet)?;
         let text = kubernetes::file(&fleet, CLUSTER, &NODES[..1], &NODES[1..2], None)?;
         (text, ["control plane", "worker", "of no cluster"])
     } else {

@@ -8,7 +8,6 @@ use super::{CLUSTER, NODES};
 use crate::lab::{Host, Lab};
 use crate::product::{Fleet, file, kubernetes};
 use anyhow::{Context, Result, bail};
-use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -44,11 +43,11 @@ impl Bed {
         Self::installed(fleet, text)
     }
 
-    pub fn kubeadm(folder: &Path) -> Result<Self> {
+    pub fn kubeadm() -> Result<Self> {
         let lab = Lab::open()?;
         let tools = lab.debs(&["etcd-client"])?;
         let fleet = Fleet::new(lab, &NODES)?;
-        kubernetes::add_artifacts(&fleet, folder)?;
+        kubernetes::add_artifacts(&fleet)?;
         // etcdctl, for the benchmark's own look at the members.
         let tools: Vec<_> = std::fs::read_dir(tools)?
             .map(|entry| Ok(entry?.path()))

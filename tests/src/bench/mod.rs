@@ -17,7 +17,7 @@ mod rejections;
 mod report;
 pub mod soak;
 
-use crate::product::kubernetes;
+use crate::kit;
 use anyhow::{Result, ensure};
 use bed::{Bed, Plain};
 use plain_etcd::PlainEtcd;
@@ -41,13 +41,13 @@ pub fn run(options: &Options) -> Result<()> {
         .out
         .clone()
         .unwrap_or_else(|| default_out("forming.json"));
-    let folder = kubernetes::given()?;
+    let folder = kit::given()?;
     println!("installing everything on all hosts (not timed)");
     let (bed, plain, mut report): (Bed, Box<dyn Plain>, Report) = match &folder {
         Some(folder) => {
-            let bed = Bed::kubeadm(folder)?;
+            let bed = Bed::kubeadm()?;
             let plain = PlainKubeadm::new(&bed, folder)?;
-            let version = kubernetes::version(folder)?;
+            let version = kit::version(folder)?;
             let report = Report::new("kubeadm", &version, plain_kubeadm::NOT_COMPARABLE);
             (bed, Box::new(plain), report)
         }

@@ -4,6 +4,7 @@
 use super::bed::{Bed, Plain};
 use super::rejections::{self, Rejections};
 use super::report::Figure;
+use crate::kit;
 use crate::lab::{Background, Host, eventually};
 use crate::product::{etcd, kubernetes};
 use anyhow::{Context, Result, ensure};
@@ -35,7 +36,7 @@ impl PlainKubeadm {
     pub fn new(bed: &Bed, folder: &Path) -> Result<Self> {
         Ok(PlainKubeadm {
             nodes: bed.nodes().to_vec(),
-            version: kubernetes::version(folder)?,
+            version: kit::version(folder)?,
             addons: std::fs::read(folder.join("manifests/cni.yaml"))?,
         })
     }

@@ -3,7 +3,7 @@
 use super::operation::{CLUSTER, MEMBERS};
 use crate::lab::{Host, Lab};
 use crate::product::{Fleet, file, kubernetes};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use std::num::NonZeroUsize;
 
 const PACKAGES: [&str; 3] = ["etcd-server", "etcd-client", "haproxy"];
@@ -13,7 +13,7 @@ const ETCD_LABS: NonZeroUsize = NonZeroUsize::new(4).unwrap();
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Distribution {
     Etcd,
-    /// From the folder that QUORATE_KUBERNETES names
+    /// The lab's own Kubernetes, or the folder that QUORATE_KUBERNETES names
     Kubeadm,
 }
 
@@ -54,11 +54,7 @@ impl Distribution {
                 fleet.add_artifacts(&debs)?;
                 Ok(fleet)
             }
-            Distribution::Kubeadm => {
-                let missing =
-                    "QUORATE_KUBERNETES names no folder of Kubernetes binaries and images";
-                kubernetes::fleet(lab, &kubernetes::given()?.context(missing)?, nodes)
-            }
+            Distribution::Kubeadm => kubernetes::fleet(lab, nodes),
         }
     }
 

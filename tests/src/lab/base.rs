@@ -6,11 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::machine;
-use super::place::{Place, digest};
-
-pub(super) const SUITE: &str = "bookworm";
-const DEFAULT_MIRROR: &str = "http://deb.debian.org/debian";
+use super::apt::{Debian, mirror};
+use super::{cache, machine};
 
 /// Nothing here that the product is to install itself.
 const PACKAGES: &[&str] = &[
@@ -76,39 +73,18 @@ done
 mount --make-rshared /
 "#;
 
-pub(super) fn mirror() -> String {
-    std::env::var("QUORATE_LAB_MIRROR").unwrap_or_else(|_| DEFAULT_MIRROR.to_owned())
-}
-
-/// The base root, made now unless an equal one is there already.
-pub(super) fn prepare(place: &Place) -> Result<PathBuf> {
-    let mut parts = vec![SUITE, DPKG, MOUNTS_UNIT, MOUNTS_SCRIPT];
-    parts.extend(PACKAGES);
-    parts.extend(MASKED_UNITS);
-    parts.extend(MASKED_SYSCTLS);
-    let base = place.home().join(format!("base-{:016x}", digest(&parts)));
-    if base.is_dir() {
-        return Ok(base);
-    }
-    // Made under another name, so that an interrupted run leaves nothing that looks finished.
-    let unfinished = base.with_extension("unfinished");
-    if unfinished.exists() {
-        fs::remove_dir_all(&unfinished)?;
-    }
-    eprintln!(
-        "lab: making the base root {} (once, takes a minute or two)",
-        base.display()
-    );
-    let include = format!("--include={}", PACKAGES.join(","));
-    let target = unfinished.to_string_lossy();
-    machine::run(
-        "debootstrap",
-        ["--variant=minbase", &include, SUITE, &target, &mirror()],
-    )
-    .context("cannot make the base root (tests/run installs what the machine needs)")?;
-    configure(&unfinished).context("cannot configure the base root")?;
-    fs::rename(&unfinished, &base)?;
-    Ok(base)
+/// The base root of a release, made now unless an equal one is there already.
+pub(super) fn prepare(release: Debian) -> Result<PathBuf> {
+    let suite = release.codename();
+    let texts = [suite, DPKG, MOUNTS_UNIT, MOUNTS_SCRIPT];
+    let key = [&texts, PACKAGES, MASKED_UNITS, MASKED_SYSCTLS].concat();
+    cache::folder("base", &key, |root| {
+        let include = format!("--include={}", PACKAGES.join(","));
+        let target = root.to_string_lossy();
+        let arguments = ["--variant=minbase", &include, suite, &target, &mirror()?];
+        machine::run("debootstrap", arguments)?;
+        configure(root)
+    })
 }
 
 fn configure(root: &Path) -> Result<()> {

@@ -38,13 +38,19 @@ pub(super) fn prepare_if_free(place: &Place) -> Result<Option<Flock<File>>> {
     Ok(Flock::lock(file(place)?, FlockArg::LockExclusiveNonblock).ok())
 }
 
-/// For as long as the base root, packages or the machine itself are made ready.
-pub(super) fn making(place: &Place) -> Result<Flock<File>> {
-    let path = place.making_file();
+/// Locks something in the lab's home that labs share, such as a cached folder.
+pub(super) fn shared_resource(place: &Place, resource: &Path) -> Result<Flock<File>> {
+    prepare_folder(place)?;
+    let path = resource.with_extension("lock");
     wait(open(&path)?, &path)
 }
 
 fn file(place: &Place) -> Result<File> {
+    prepare_folder(place)?;
+    open(&place.lock_file())
+}
+
+fn prepare_folder(place: &Place) -> Result<()> {
     ensure!(
         nix::unistd::geteuid().is_root(),
         "the lab boots real hosts and needs root: run as root (tests/run does all)"
@@ -59,8 +65,7 @@ fn file(place: &Place) -> Result<File> {
     );
     // Closed to others: hosts hold keys.
     let mut dir = DirBuilder::new();
-    dir.recursive(true).mode(0o700).create(place.dir())?;
-    open(&place.lock_file())
+    Ok(dir.recursive(true).mode(0o700).create(place.dir())?)
 }
 
 fn open(path: &Path) -> Result<File> {

@@ -8,7 +8,7 @@ use std::thread;
 use anyhow::{Context, Result, bail};
 
 /// Runs a command and returns its standard output; any exit status but 0 is an error with its stderr.
-pub(super) fn run<S: AsRef<OsStr>>(
+pub(crate) fn run<S: AsRef<OsStr>>(
     program: &str,
     args: impl IntoIterator<Item = S>,
 ) -> Result<String> {
@@ -18,7 +18,7 @@ pub(super) fn run<S: AsRef<OsStr>>(
 }
 
 /// Runs a prepared command to its end; any exit status but 0 is an error with its stderr.
-pub(super) fn finish(command: &mut Command, input: &[u8]) -> Result<String> {
+pub(crate) fn finish(command: &mut Command, input: &[u8]) -> Result<String> {
     let output = output(command, input)?;
     if !output.status.success() {
         bail!(

@@ -15,17 +15,18 @@
 //!
 //! Tests wait most of the time, so that two of them may have a lab each: those that begin with [`Lab::open_beside`].
 
+pub mod apt;
 mod background;
 mod base;
+pub mod cache;
 mod cgroups;
-mod debs;
 mod exec;
 mod faults;
 mod files;
 mod host;
 mod journals;
 mod lock;
-mod machine;
+pub(crate) mod machine;
 mod names;
 mod network;
 mod nspawn;

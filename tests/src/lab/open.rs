@@ -9,16 +9,18 @@ use std::thread;
 use anyhow::{Context, Result, bail, ensure};
 use nix::fcntl::Flock;
 
+use super::apt::{self, Debian};
 use super::host::Host;
 use super::place::Place;
 use super::shared::{Shared, lock as locked};
 use super::sweep::sweep;
-use super::{base, cgroups, debs, journals, lock, network};
+use super::{base, cgroups, journals, lock, network};
 
 /// The lab. Holds a lock, so that two tests do not disturb each other; hosts go with it.
 pub struct Lab {
     shared: Arc<Shared>,
     hosts: Mutex<Vec<Host>>,
+    release: Debian,
     keep: bool,
     _locks: Vec<Flock<File>>,
 }
@@ -29,13 +31,18 @@ impl Lab {
 
     /// A lab without hosts, and no other on the machine. Waits for tests that use one, and removes what dead ones left.
     pub fn open() -> Result<Self> {
+        Self::open_on(Debian::Bookworm)
+    }
+
+    /// The same, with hosts of this release.
+    pub fn open_on(release: Debian) -> Result<Self> {
         let place = Place::from_env()?;
         let mut locks = Vec::new();
         for place in [&place, &place.beside()?] {
             locks.push(lock::prepare(place)?);
             sweep(place).context("cannot remove what an earlier run left")?;
         }
-        Self::with(place, locks)
+        Self::with(place, release, locks)
     }
 
     /// The same, but another test may have one beside it: for those that wait most of the time, and of which nothing has to be quick.
@@ -55,7 +62,7 @@ impl Lab {
             (first, lock)
         };
         sweep(&place).context("cannot remove what an earlier run left")?;
-        Self::with(place, vec![lock])
+        Self::with(place, Debian::Bookworm, vec![lock])
     }
 
     /// One of several that a single command keeps busy.
@@ -63,14 +70,14 @@ impl Lab {
         let place = Place::from_env()?.numbered(number)?;
         let lock = lock::prepare(&place)?;
         sweep(&place).context("cannot remove what an earlier run left")?;
-        Self::with(place, vec![lock])
+        Self::with(place, Debian::Bookworm, vec![lock])
     }
 
     /// The lab with the hosts another process left running (`lab up`, `QUORATE_LAB_KEEP=1`).
     pub fn attach() -> Result<Self> {
         let place = Place::from_env()?;
         let lock = lock::prepare(&place)?;
-        Self::with(place, vec![lock])
+        Self::with(place, Debian::Bookworm, vec![lock])
     }
 
     /// Removes all hosts of the lab, whoever made them.
@@ -91,10 +98,10 @@ impl Lab {
         Ok(Arc::new(shared).existing())
     }
 
-    fn with(place: Place, locks: Vec<Flock<File>>) -> Result<Self> {
-        let making = lock::making(&place)?;
+    fn with(place: Place, release: Debian, locks: Vec<Flock<File>>) -> Result<Self> {
+        let base = base::prepare(release)?;
+        let making = lock::shared_resource(&place, &place.home().join("machine"))?;
         cgroups::prepare_machine().context("cannot prepare the machine's cgroups")?;
-        let base = base::prepare(&place)?;
         network::make_switch(&place).context("cannot make the lab's network")?;
         drop(making);
         let shared = Arc::new(Shared::new(place, base)?);
@@ -103,6 +110,7 @@ impl Lab {
         Ok(Self {
             shared,
             hosts: Mutex::new(hosts),
+            release,
             keep,
             _locks: locks,
         })
@@ -153,8 +161,7 @@ impl Lab {
 
     /// A folder with these Debian packages and all they need that a fresh host lacks.
     pub fn debs(&self, names: &[&str]) -> Result<PathBuf> {
-        let _making = lock::making(&self.shared.place)?;
-        debs::folder(&self.shared.place, &self.shared.base, names)
+        apt::with_dependencies(self.release, names)
     }
 
     /// Runs a command of the machine in the lab's network, beside the hosts (at 10.77.0.1).

@@ -99,11 +99,6 @@ impl Place {
         self.dir.join("lock")
     }
 
-    /// Held while something is made that labs share.
-    pub(super) fn making_file(&self) -> PathBuf {
-        self.home.join("making")
-    }
-
     pub(super) fn record_file(&self) -> PathBuf {
         self.dir.join("lab.json")
     }

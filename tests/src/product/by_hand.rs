@@ -30,13 +30,14 @@ WantedBy=multi-user.target
 /// What a worker runs.
 const IMAGES: [&str; 3] = ["pause", "kube-proxy", "coredns"];
 
-pub fn prepare_worker(host: &Host, folder: &Path) -> Result<()> {
+pub fn prepare_worker(host: &Host) -> Result<()> {
+    let folder = crate::kit::folder()?;
     host.install_debs(&files(&folder.join("debs"))?)?;
     for program in ["kubeadm", "kubelet", "kubectl"] {
         let local = folder.join("bin").join(program);
         host.push(&local, &format!("/usr/local/bin/{program}"), 0o755)?;
     }
-    let config = CONTAINERD.replace("SANDBOX", &kubernetes::sandbox_image(folder)?);
+    let config = CONTAINERD.replace("SANDBOX", &kubernetes::sandbox_image()?);
     host.write("/etc/containerd/config.toml", config, 0o644)?;
     host.write("/etc/systemd/system/kubelet.service", KUBELET, 0o644)?;
     host.ok(["sysctl", "--write", "net.ipv4.ip_forward=1"])?;

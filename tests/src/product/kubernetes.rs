@@ -1,10 +1,10 @@
-//! Real Kubernetes: a folder of binaries, images, packages and manifests that the user of the tests names.
+//! Kubernetes clusters on lab hosts: their artifacts, their cluster files, and kubectl.
 
 use super::Fleet;
+use crate::kit;
 use crate::lab::{Host, Lab};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// What a lab host needs differently from a machine of its own, in the product's ordinary settings: see the lab's notes on cgroups v1,
@@ -40,89 +40,40 @@ pub fn lab_config() -> String {
         .collect()
 }
 
-/// `QUORATE_KUBERNETES`: holds bin/{kubeadm,kubelet,kubectl}, images/*.tar, debs/*.deb, manifests/cni.yaml.
-pub fn given() -> Result<Option<PathBuf>> {
-    let Some(folder) = std::env::var_os("QUORATE_KUBERNETES").map(PathBuf::from) else {
-        return Ok(None);
-    };
-    ensure!(
-        folder.join("bin/kubeadm").is_file(),
-        "QUORATE_KUBERNETES={}: no bin/kubeadm there",
-        folder.display()
-    );
-    Ok(Some(folder))
-}
-
-/// Says that it skips when there is no folder.
-pub fn given_or_skip(test: &str) -> Result<Option<PathBuf>> {
-    let folder = given()?;
-    if folder.is_none() {
-        println!(
-            "SKIPPED {test}: QUORATE_KUBERNETES names no folder of Kubernetes binaries and images"
-        );
-    }
-    Ok(folder)
-}
-
-/// Enrolled hosts, and a coordinator that has all of the folder.
-pub fn fleet(lab: Lab, folder: &Path, nodes: &[&str]) -> Result<Fleet> {
-    let debs = lab.debs(&["haproxy"])?;
-    let tools = lab.debs(&["etcd-client"])?;
+/// Enrolled hosts, and a coordinator that has all the artifacts of [`kit::folder`].
+pub fn fleet(lab: Lab, nodes: &[&str]) -> Result<Fleet> {
     let fleet = Fleet::new(lab, nodes)?;
-    fleet.add_artifacts(&debs)?;
-    add_artifacts(&fleet, folder)?;
-    // etcdctl, for the tests' own look at the members.
-    let tools: Vec<_> = std::fs::read_dir(tools)?
-        .filter_map(|entry| Some(entry.ok()?.path()))
-        .collect();
-    for node in &fleet.nodes {
-        node.install_debs(&tools)?;
-    }
+    add_artifacts(&fleet)?;
+    install_etcdctl(&fleet)?;
     Ok(fleet)
 }
 
-pub fn add_artifacts(fleet: &Fleet, folder: &Path) -> Result<()> {
-    add_parts(fleet, folder, &["bin", "images", "debs"])
+/// For the tests' own look at etcd's members.
+pub fn install_etcdctl(fleet: &Fleet) -> Result<()> {
+    let debs = std::fs::read_dir(fleet.lab.debs(&["etcd-client"])?)?;
+    let debs: Vec<_> = debs.filter_map(|entry| Some(entry.ok()?.path())).collect();
+    fleet.nodes.iter().try_for_each(|it| it.install_debs(&debs))
 }
 
-/// Some of the folder, and the network add-on.
-pub fn add_parts(fleet: &Fleet, folder: &Path, parts: &[&str]) -> Result<()> {
+pub fn add_artifacts(fleet: &Fleet) -> Result<()> {
+    fleet.add_artifacts(&fleet.lab.debs(&["haproxy"])?)?;
+    add_parts(fleet, &["bin", "images", "debs"])
+}
+
+/// Some parts of the folder, the network add-on, and the image of test workloads.
+pub fn add_parts(fleet: &Fleet, parts: &[&str]) -> Result<()> {
+    let folder = kit::folder()?;
     for part in parts {
         fleet.add_artifacts(&folder.join(part))?;
     }
-    let manifest =
-        std::fs::read(folder.join("manifests/cni.yaml")).context("manifests/cni.yaml")?;
-    fleet.coordinator.write("/root/cni.yaml", manifest, 0o644)
+    fleet.add_artifacts(&kit::busybox_image()?)?;
+    let manifest = folder.join("manifests/cni.yaml");
+    fleet.coordinator.push(&manifest, "/root/cni.yaml", 0o644)
 }
 
-pub fn version(folder: &Path) -> Result<String> {
-    Ok(kubeadm(folder, &["version", "-o", "short"])?
-        .trim()
-        .to_owned())
-}
-
-/// The pause image of this Kubernetes: Debian's containerd has an older one in mind, which the folder does not hold.
-pub fn sandbox_image(folder: &Path) -> Result<String> {
-    let version = version(folder)?;
-    let images = kubeadm(
-        folder,
-        &["config", "images", "list", "--kubernetes-version", &version],
-    )?;
-    let image = images.lines().find(|image| image.contains("/pause:"));
-    Ok(image.context("kubeadm lists no pause image")?.to_owned())
-}
-
-fn kubeadm(folder: &Path, arguments: &[&str]) -> Result<String> {
-    let output = std::process::Command::new(folder.join("bin/kubeadm"))
-        .args(arguments)
-        .output()
-        .context("cannot run kubeadm")?;
-    ensure!(
-        output.status.success(),
-        "kubeadm {arguments:?}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+/// An image that every node has, whose program does nothing until it is stopped.
+pub fn sandbox_image() -> Result<String> {
+    kit::image_name(&kit::folder()?, "pause")
 }
 
 /// A kubeadm cluster on these hosts, behind a managed load balancer if one is named.
@@ -157,10 +108,9 @@ pub fn file_at(
     workers: &[&str],
     balancers: &[&str],
 ) -> Result<String> {
-    let folder = given()?.context("QUORATE_KUBERNETES")?;
     let mut text = format!(
         "name: {name}\ndistribution: kubeadm\nversion: {}\n",
-        version(&folder)?
+        kit::version(&kit::folder()?)?
     );
     if let Some(endpoint) = endpoint {
         text.push_str(&format!("endpoint: {endpoint}\n"));
@@ -172,10 +122,8 @@ pub fn file_at(
         );
     }
     text.push_str("ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency]\nkubernetes:\n");
-    text.push_str(&format!(
-        "  addons: [cni.yaml]\n  containerd: {{systemdCgroup: false, restrictOomScoreAdj: true, sandboxImage: '{}'}}\n",
-        sandbox_image(&folder)?
-    ));
+    text.push_str("  addons: [cni.yaml]\n");
+    text.push_str("  containerd: {systemdCgroup: false, restrictOomScoreAdj: true}\n");
     text.push_str(&format!("  config: |{LAB_CONFIG}{USERS_CONFIG}"));
     text.push_str("nodes:\n");
     let zones = ["a", "b", "c"];

@@ -1,7 +1,7 @@
 //! Kubernetes' own packages, made of the folder's programs: the files, dependencies and scripts are those of upstream's.
 
 use super::apt_source::output;
-use super::kubernetes;
+use crate::kit;
 use anyhow::{Context, Result};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -51,7 +51,7 @@ pub struct Debs {
 }
 
 pub fn build(folder: &Path) -> Result<Debs> {
-    let version = kubernetes::version(folder)?;
+    let version = kit::version(folder)?;
     let version = version.trim_start_matches('v');
     let (minor, _) = version.rsplit_once('.').context("a version in parts")?;
     let debs = Debs {

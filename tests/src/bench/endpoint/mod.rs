@@ -12,7 +12,7 @@ mod trail;
 
 pub use real::Clients;
 
-use crate::product::kubernetes;
+use crate::kit;
 
 use anyhow::Result;
 use report::Report;
@@ -36,7 +36,7 @@ pub fn run(options: &Options) -> Result<()> {
         .unwrap_or_else(|| super::default_out("endpoint.json"));
     let mut report = Report::new(options.order_ms);
     if options.real {
-        let folder = kubernetes::given()?;
+        let folder = kit::given()?;
         report.distribution = if folder.is_some() { "kubeadm" } else { "etcd" };
         report.moved = real::measure(folder.as_deref(), options.clients)?;
         report.write(&out)?;

@@ -51,11 +51,11 @@ impl Bed {
         let names: Vec<&str> = MEMBERS.into_iter().chain(BALANCERS).collect();
         println!("forming three control planes behind a load balancer (not timed)");
         let (fleet, access) = match folder {
-            Some(folder) => {
+            Some(_) => {
                 let debs = lab.debs(&["haproxy"])?;
                 let fleet = Fleet::new(lab, &names)?;
                 fleet.add_artifacts(&debs)?;
-                kubernetes::add_artifacts(&fleet, folder)?;
+                kubernetes::add_artifacts(&fleet)?;
                 let lb1 = Target::ip(fleet.node("lb1")?, 6443).to_string();
                 let text =
                     kubernetes::file_at(&fleet, CLUSTER, Some(&lb1), &MEMBERS, &[], &BALANCERS)?;

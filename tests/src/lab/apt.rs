@@ -1,0 +1,125 @@
+//! Downloads Debian packages from the machine's own mirror. apt runs with folders of its own, so the machine's packages neither matter nor change.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use super::place::Place;
+use super::{base, cache, lock, machine};
+
+const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+
+/// A Debian release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Debian {
+    /// Debian 12.
+    Bookworm,
+    /// Debian 13.
+    Trixie,
+    /// Debian 14, for newer versions of single programs.
+    Forky,
+}
+
+impl Debian {
+    pub(super) fn codename(self) -> &'static str {
+        match self {
+            Debian::Bookworm => "bookworm",
+            Debian::Trixie => "trixie",
+            Debian::Forky => "forky",
+        }
+    }
+}
+
+/// `QUORATE_LAB_MIRROR`, or the Debian archive in the machine's apt sources.
+pub(super) fn mirror() -> Result<String> {
+    if let Ok(mirror) = std::env::var("QUORATE_LAB_MIRROR") {
+        return Ok(mirror);
+    }
+    let list = ["indextargets", "--format", "$(REPO_URI)", "Label: Debian"];
+    let mut uris = machine::run("apt-get", list)?;
+    if uris.is_empty() {
+        // apt knows a source's label only once it has its index. Another source that fails does not matter.
+        machine::output(Command::new("apt-get").args(["--quiet", "update"]), &[])?;
+        uris = machine::run("apt-get", list)?;
+    }
+    // Debian's cloud images name a file that lists the mirrors.
+    if let Some(file) = uris
+        .lines()
+        .next()
+        .and_then(|it| it.strip_prefix("mirror+file:"))
+    {
+        uris = fs::read_to_string(file.trim_end_matches('/')).with_context(|| file.to_owned())?;
+    }
+    let lines = uris.lines().filter(|line| !line.starts_with('#'));
+    let first = lines.flat_map(str::split_whitespace).next();
+    let missing = "the machine's apt sources name no Debian mirror; set QUORATE_LAB_MIRROR to one";
+    Ok(first.context(missing)?.trim_end_matches('/').to_owned())
+}
+
+/// A folder with the named packages and the dependencies that a fresh host of this release lacks.
+pub fn with_dependencies(release: Debian, names: &[&str]) -> Result<PathBuf> {
+    let status = base::prepare(release)?.join("var/lib/dpkg/status");
+    download(&[release], &status, &["--download-only", "install"], names)
+}
+
+/// A folder with only the named packages (`NAME` or `NAME=VERSION*`), in the newest version that these releases have.
+pub fn alone(releases: &[Debian], names: &[&str]) -> Result<PathBuf> {
+    download(releases, Path::new("/dev/null"), &["download"], names)
+}
+
+fn download(releases: &[Debian], status: &Path, verb: &[&str], names: &[&str]) -> Result<PathBuf> {
+    let codenames: Vec<_> = releases.iter().map(|it| it.codename()).collect();
+    let mut names = names.to_vec();
+    names.sort_unstable();
+    let status = status.to_string_lossy();
+    let key = [&codenames[..], &[status.as_ref()], &names].concat();
+    cache::folder("debs", &key, |out| {
+        let place = Place::from_env()?;
+        let state = place.home().join(format!("apt-{}", codenames.join("-")));
+        let _lock = lock::shared_resource(&place, &state)?;
+        for folder in ["lists/partial", "none"] {
+            fs::create_dir_all(state.join(folder))?;
+        }
+        let mirror = mirror()?;
+        let source = |suite: &&str| format!("deb [signed-by={KEYRING}] {mirror} {suite} main\n");
+        let sources: String = codenames.iter().map(source).collect();
+        fs::write(state.join("sources.list"), sources)?;
+        fs::create_dir(out.join("partial"))?;
+        // The mirror drops old versions, so the lists are refreshed for each download.
+        machine::finish(apt_get(&state, &status, out).arg("update"), &[])?;
+        machine::finish(apt_get(&state, &status, out).args(verb).args(&names), &[])?;
+        fs::remove_dir(out.join("partial"))?;
+        if out.join("lock").exists() {
+            fs::remove_file(out.join("lock"))?;
+        }
+        Ok(())
+    })
+}
+
+fn apt_get(state: &Path, status: &str, out: &Path) -> Command {
+    let mut command = Command::new("apt-get");
+    command.args(["--quiet", "--yes"]).current_dir(out);
+    for (option, path) in [
+        ("Dir::State", state.to_owned()),
+        ("Dir::State::status", status.into()),
+        ("Dir::Cache", state.to_owned()),
+        ("Dir::Cache::archives", out.to_owned()),
+        ("Dir::Etc::sourcelist", state.join("sources.list")),
+        ("Dir::Etc::sourceparts", state.join("none")),
+        ("Dir::Etc::preferencesparts", state.join("none")),
+        ("Dir::Etc::preferences", "/dev/null".into()),
+    ] {
+        command.arg(format!("-o{option}={}", path.display()));
+    }
+    command.args([
+        // The lab's folder is closed to other users, including apt's.
+        "-oAPT::Sandbox::User=root",
+        "-oAPT::Install-Recommends=false",
+        "-oAcquire::Languages=none",
+        "-oAcquire::Retries=5",
+    ]);
+    command.env("DEBIAN_FRONTEND", "noninteractive");
+    command
+}
