@@ -3,6 +3,7 @@
 pub mod boot_clock;
 pub mod files;
 pub mod hold;
+pub mod logs;
 pub mod lost;
 pub mod pair;
 pub mod service;
