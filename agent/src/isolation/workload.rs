@@ -22,8 +22,9 @@ const AT_ONCE: usize = 8;
 /// In this order: nobody starts the kubelet any more, it stops, and so nobody starts its containers any more, which are killed.
 pub async fn stop(paths: &Paths, node: &str) -> Result<(), Problem> {
     terms::forbid(paths)?;
-    stop_kubelet().await?;
-    kill_all(&victims(paths, node).await?).await
+    // The pods are killed even if the kubelet did not stop: another node may be about to run them.
+    let stopped = stop_kubelet().await;
+    kill_all(&victims(paths, node).await?).await.and(stopped)
 }
 
 /// Only after [`terms::allow`] does the kubelet of a worker start.
@@ -55,7 +56,8 @@ async fn stop_kubelet() -> Result<(), Problem> {
     if stop.timeout(KUBELET_STOPS).ok().await.is_ok() {
         return Ok(());
     }
-    let kill = ["kill", "--kill-whom=main", "--signal=KILL", KUBELET];
+    // The whole unit, because the option that selects its main process was renamed in systemd 252.
+    let kill = ["kill", "--signal=KILL", KUBELET];
     Tool::new("systemctl")
         .args(kill)
         .timeout(KUBELET_STOPS)
@@ -200,5 +202,34 @@ mod tests {
             static_pods(&paths),
             [("kube-system".to_owned(), "etcd".to_owned())]
         );
+    }
+
+    #[tokio::test]
+    async fn pods_are_killed_when_the_kubelet_hangs() {
+        for kill_works in [true, false] {
+            let root = tempfile::tempdir().unwrap();
+            let play = move |words: &[&str], _: &str| {
+                let (code, stdout) = match words {
+                    // systemd 249 knows no --kill-whom.
+                    ["systemctl", "kill", "--signal=KILL", KUBELET] if kill_works => (0, ""),
+                    ["systemctl", ..] => (1, ""),
+                    _ => (0, "TASK PID STATUS\nweb 7 RUNNING\n"),
+                };
+                Some(Output {
+                    code,
+                    stdout: stdout.into(),
+                    stderr: String::new(),
+                })
+            };
+            let programs = trial::Programs {
+                only_reads: |_| false,
+                play: Box::new(play),
+            };
+            trial::begin(programs, None);
+            let stopped = stop(&Paths::under(root.path()), "w1").await;
+            let effects = trial::end().effects;
+            assert_eq!(stopped.is_ok(), kill_works);
+            assert!(effects.iter().any(|it| it.ends_with("SIGKILL web")));
+        }
     }
 }
