@@ -1,6 +1,12 @@
 //! Durable file writes: temporary file, fsync, rename, fsync of the folder.
 
 #[cfg(test)]
+pub mod testing;
+mod tree;
+
+pub use tree::{entries, is_relocated, remove_entries, remove_if_empty, remove_tree};
+
+#[cfg(test)]
 use super::trial;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::Problem;
@@ -8,6 +14,9 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+
+/// The name prefix of files that are still being written.
+pub const TEMPORARY: &str = ".quorate-";
 
 pub fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, Problem> {
     match fs::read(path) {
@@ -33,7 +42,7 @@ pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Proble
     make_folder(folder, if mode & 0o077 == 0 { 0o700 } else { 0o755 })?;
     let fail = |error: std::io::Error| io("write", path, &error);
     let mut file = tempfile::Builder::new()
-        .prefix(".quorate-")
+        .prefix(TEMPORARY)
         .permissions(fs::Permissions::from_mode(mode))
         .tempfile_in(folder)
         .map_err(fail)?;
@@ -55,7 +64,7 @@ pub fn write_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Proble
     let folder = path.parent().unwrap_or(Path::new("/"));
     let fail = |error: std::io::Error| io("write", path, &error);
     let mut file = tempfile::Builder::new()
-        .prefix(".quorate-")
+        .prefix(TEMPORARY)
         .permissions(fs::Permissions::from_mode(0o600))
         .tempfile_in(folder)
         .map_err(fail)?;
@@ -70,12 +79,18 @@ pub fn write_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Proble
     sync_folder(folder)
 }
 
-/// Moves a file or a folder within its file system, durably.
+/// Moves a file or a directory durably. A file that moves to another mount is copied and then removed.
 pub fn rename(from: &Path, to: &Path) -> Result<(), Problem> {
     #[cfg(test)]
     trial::effect(format!("rename {}", from.display()))?;
-    fs::rename(from, to).map_err(|error| io("rename", from, &error))?;
-    sync_folder(to.parent().unwrap_or(Path::new("/")))
+    match fs::rename(from, to) {
+        Ok(()) => sync_folder(to.parent().unwrap_or(Path::new("/"))),
+        Err(error) if error.kind() == ErrorKind::CrossesDevices && from.is_file() => {
+            write_like(to, from, &read(from)?)?;
+            remove(from)
+        }
+        Err(error) => Err(io("rename", from, &error)),
+    }
 }
 
 /// Writes only if the content or the mode differs. Returns whether it wrote.
@@ -116,18 +131,6 @@ pub fn remove(path: &Path) -> Result<(), Problem> {
     }
 }
 
-/// Removes a folder with all in it, or its content alone when the folder itself is a mount point.
-pub fn remove_tree(path: &Path) -> Result<(), Problem> {
-    #[cfg(test)]
-    trial::removal(path)?;
-    match fs::remove_dir_all(path) {
-        Ok(()) => sync_folder(path.parent().unwrap_or(Path::new("/"))),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) if error.kind() == ErrorKind::ResourceBusy => Ok(()),
-        Err(error) => Err(io("remove", path, &error)),
-    }
-}
-
 /// A folder with all in it, durably, with owners and modes. The target must not be there.
 pub fn copy_tree(from: &Path, to: &Path) -> Result<(), Problem> {
     let meta = fs::metadata(from).map_err(|error| io("look at", from, &error))?;
@@ -156,7 +159,9 @@ pub fn copy_tree(from: &Path, to: &Path) -> Result<(), Problem> {
 /// Has the disk keep what another program has written: a file, or a folder with all in it. Until it does so by itself, up to half a minute
 /// later, a power cut would leave empty files.
 pub fn flush(path: &Path) -> Result<(), Problem> {
-    for part in below(path)? {
+    // The directory itself may be a link to another disk.
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    for part in below(&path)? {
         match File::open(&part).and_then(|it| it.sync_all()) {
             Ok(()) => {}
             // Only there for a moment.

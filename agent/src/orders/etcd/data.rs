@@ -11,6 +11,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Group, Uid, User, chown, fchownat, geteuid};
 use quorate_proto::v1::Problem;
 use std::ffi::CString;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The Debian package's user and group.
@@ -61,7 +62,7 @@ pub async fn settle(context: &Context, cluster: &str, start: Start) -> Result<()
         Decision::Discard => {
             context.say("removing the data of this node's earlier membership");
             service::stop(unit::NAME).await?;
-            files::remove_tree(&folder)?;
+            files::remove_tree(&folder.join("member"))?;
         }
         Decision::Refuse(why) => {
             return Err(Problem::new("etcd-data-in-the-way", why)
@@ -69,8 +70,18 @@ pub async fn settle(context: &Context, cluster: &str, start: Start) -> Result<()
                 .next("reset the node; this removes that data"));
         }
     }
-    files::make_folder(&folder, 0o700)?;
-    give_to_etcd(&folder)
+    make_folder(&folder)
+}
+
+/// Creates the data directory if it is missing, and lets etcd reach it.
+pub fn make_folder(folder: &Path) -> Result<(), Problem> {
+    files::make_folder(folder, 0o700)?;
+    // The package sets etcd's home to mode 0700, but leaves it root's if it existed before, as a mount point does.
+    let is_roots = |home: &&Path| home.metadata().is_ok_and(|meta| meta.uid() == 0);
+    if let Some(home) = folder.parent().filter(is_roots) {
+        give_to_etcd(home)?;
+    }
+    give_to_etcd(folder)
 }
 
 /// Lets etcd's group read a file or folder that stays root's.
@@ -149,7 +160,7 @@ fn account() -> Result<Option<(Uid, Gid)>, Problem> {
 mod tests {
     use super::*;
     use std::fs::{create_dir_all, symlink_metadata, write};
-    use std::os::unix::fs::{MetadataExt, symlink};
+    use std::os::unix::fs::symlink;
 
     #[test]
     fn what_a_link_leads_to_is_not_given() {
@@ -210,5 +221,19 @@ mod tests {
             assert_eq!(got, expected, "{has_data} {owner:?} {start:?}");
             assert_eq!(refused(&decision), expected == "refuse");
         }
+    }
+
+    #[test]
+    fn etcd_can_enter_a_home_that_root_mounted() {
+        let Ok(Some((etcd, _))) = account() else {
+            println!("SKIPPED: needs root and the user etcd");
+            return;
+        };
+        let home = tempfile::tempdir().unwrap();
+        create_dir_all(home.path().join("lost+found")).unwrap();
+        make_folder(&home.path().join("quorate")).unwrap();
+        let owner = |name: &str| home.path().join(name).metadata().unwrap().uid();
+        let owners = [".", "quorate", "lost+found"].map(owner);
+        assert_eq!(owners, [etcd.as_raw(), etcd.as_raw(), 0]);
     }
 }

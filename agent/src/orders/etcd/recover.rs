@@ -28,7 +28,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
             service::stop(unit::NAME).await?;
             context.say(format!(
                 "keeping a copy of this member's data in {}",
-                aside(paths, recovery).display()
+                aside(paths, recovery)?.display()
             ));
             begin(paths, recovery)?;
         }
@@ -61,28 +61,18 @@ pub fn checked(recovery: &str) -> Result<&str, Problem> {
     )
 }
 
-fn aside(paths: &Paths, recovery: &str) -> PathBuf {
-    paths.at(&format!("{}.before-{recovery}", environment::DATA_FOLDER))
+/// Beside the data directory, or inside it if it is a mount point or a link: a restore renames the data, which needs one file system.
+fn aside(paths: &Paths, recovery: &str) -> Result<PathBuf, Problem> {
+    let data = data_folder(paths);
+    Ok(match files::is_relocated(&data)? {
+        true => data.join(format!("before-{recovery}")),
+        false => data.with_extension(format!("before-{recovery}")),
+    })
 }
 
 /// etcd is stopped. From here on each of its starts makes a cluster of one.
 pub(super) fn begin(paths: &Paths, recovery: &str) -> Result<(), Problem> {
-    let data = data_folder(paths);
-    if !data.join("member").exists() {
-        return Err(
-            Problem::new("etcd-data-missing", "this member holds no data of etcd")
-                .at(data.display().to_string())
-                .because("it was removed, or another disk is mounted there")
-                .next("recover from another member: quorate recover --from-member NODE"),
-        );
-    }
-    let copy = aside(paths, recovery);
-    if !copy.exists() {
-        let part = copy.with_extension(format!("before-{recovery}-part"));
-        files::remove_tree(&part)?;
-        files::copy_tree(&data, &part)?;
-        files::rename(&part, &copy)?;
-    }
+    restore::keep_copy(&data_folder(paths), &aside(paths, recovery)?)?;
     let file = environment_file(paths);
     let text = environment::forced(&files::read_text(&file)?, recovery);
     files::write_atomic(&file, text.as_bytes(), 0o644)
@@ -125,8 +115,9 @@ pub(super) async fn from_snapshot(
     restored: impl AsyncFnOnce(&Path) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let data = data_folder(paths);
-    restore::swap(&data, &aside(paths, recovery), restored).await?;
-    data::give_tree_to_etcd(&data)?;
+    restore::swap(&data, &aside(paths, recovery)?, restored).await?;
+    data::make_folder(&data)?;
+    data::give_tree_to_etcd(&data.join("member"))?;
     let file = environment_file(paths);
     let text = environment::restored(&files::read_text(&file)?, recovery);
     files::write_atomic(&file, text.as_bytes(), 0o644)
@@ -174,5 +165,25 @@ mod tests {
         for (id, good) in [("01K9", true), ("", false), ("../x", false), ("a/b", false)] {
             assert_eq!(checked(id).is_ok(), good, "{id:?}");
         }
+    }
+
+    #[test]
+    fn a_snapshot_is_restored_into_a_mounted_data_directory() {
+        use crate::host::files::testing::{bind, in_mount_namespace, touch};
+        in_mount_namespace(|root| {
+            let paths = Paths::under(root);
+            let data = data_folder(&paths);
+            touch(&root.join("disk/member/old"));
+            touch(&environment_file(&paths));
+            bind(&root.join("disk"), &data);
+            let restoring = from_snapshot(&paths, "r1", async |folder: &Path| {
+                touch(&folder.join("member/new"));
+                Ok(())
+            });
+            let runtime = tokio::runtime::Builder::new_current_thread().build();
+            runtime.unwrap().block_on(restoring).unwrap();
+            assert!(data.join("member/new").exists());
+            assert!(data.join("before-r1/member/old").exists());
+        });
     }
 }

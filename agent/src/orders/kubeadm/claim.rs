@@ -1,16 +1,21 @@
 //! A node belongs to one cluster: nothing of another one is taken over or written over.
 
-use super::layout::{BOOTSTRAP_KUBELET, ETCD_DATA, Layout};
+use super::layout::{BOOTSTRAP_KUBELET, KUBECONFIGS, KUBELET_SETTINGS, Layout, SUPER_ADMIN};
+use super::pki;
 use crate::context::Context;
+use crate::host::files;
 use crate::marks;
+use crate::orders::install::documents::Documents;
 use quorate_proto::v1::Problem;
+use std::path::{Path, PathBuf};
 
 /// Marks this node as the order's cluster's, before anything is written for it.
 pub fn claim(context: &Context) -> Result<(), Problem> {
     let wanted = context.cluster()?.id.clone();
     let marks = marks::load(&context.paths)?;
-    decide(&marks.cluster_id, &wanted, &leftovers(context))?;
+    decide(&marks.cluster_id, &wanted, &leftovers(context)?)?;
     if marks.cluster_id != wanted {
+        displace(context, context.node()?.member)?;
         marks::update(&context.paths, |marks| marks.cluster_id = wanted)?;
     }
     Ok(())
@@ -47,19 +52,71 @@ fn decide(present: &str, wanted: &str, leftovers: &[String]) -> Result<(), Probl
 }
 
 /// What tells that a node is, or was, part of a Kubernetes cluster.
-fn leftovers(context: &Context) -> Vec<String> {
+fn leftovers(context: &Context) -> Result<Vec<String>, Problem> {
     let layout = Layout::of(&context.paths);
-    [
+    let mut places = vec![
         layout.pki().join("ca.crt"),
         layout.kubernetes("kubelet.conf"),
         layout.kubernetes(BOOTSTRAP_KUBELET),
         layout.etcd_manifest(),
-        context.paths.at(ETCD_DATA).join("member"),
-    ]
-    .into_iter()
-    .filter(|path| path.exists())
-    .map(|path| path.display().to_string())
-    .collect()
+    ];
+    if context.node()?.member {
+        let documents = Documents::of(context.cluster()?)?;
+        places.push(context.paths.at(documents.etcd_data()).join("member"));
+    }
+    let found = places.into_iter().filter(|path| path.exists());
+    Ok(found.map(|path| path.display().to_string()).collect())
+}
+
+/// Renames existing files that have the name of one of kubeadm's, such as another cluster's admin.conf.
+fn displace(context: &Context, control_plane: bool) -> Result<(), Problem> {
+    for file in written_by_kubeadm(context, control_plane) {
+        if file.symlink_metadata().is_err() {
+            continue;
+        }
+        let kept = displaced(&file);
+        if kept.symlink_metadata().is_ok() {
+            let what = format!("{} and {} both exist", file.display(), kept.display());
+            return Err(Problem::new("node-occupied", what)
+                .because("kubeadm writes the first, and quorate would keep it as the second")
+                .next("move one of them away, then apply again"));
+        }
+        files::rename(&file, &kept)?;
+        context.say(format!(
+            "moved {} to {} until this node is reset",
+            file.display(),
+            kept.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Undoes [`displace`], once the node belongs to no cluster.
+pub fn restore_displaced(context: &Context) -> Result<(), Problem> {
+    for file in written_by_kubeadm(context, true) {
+        let kept = displaced(&file);
+        if kept.symlink_metadata().is_ok() && file.symlink_metadata().is_err() {
+            files::rename(&kept, &file)?;
+        }
+    }
+    Ok(())
+}
+
+fn written_by_kubeadm(context: &Context, control_plane: bool) -> Vec<PathBuf> {
+    let layout = Layout::of(&context.paths);
+    let mut all = Vec::from(KUBELET_SETTINGS.map(|name| layout.kubelet(name)));
+    if control_plane {
+        let kubeconfigs = KUBECONFIGS.iter().chain([&SUPER_ADMIN]);
+        all.extend(kubeconfigs.map(|name| layout.kubernetes(name)));
+        all.extend(pki::names().map(|name| layout.pki().join(name)));
+    }
+    all
+}
+
+fn displaced(file: &Path) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(".before-quorate");
+    name.into()
 }
 
 #[cfg(test)]
@@ -86,5 +143,25 @@ mod tests {
                 ),
             }
         }
+    }
+
+    #[test]
+    fn a_file_with_one_of_kubeadms_names_comes_back_after_a_reset() {
+        use crate::orders::install::testing::{Folder, context_under};
+        let root = tempfile::tempdir().unwrap();
+        let (context, _) = context_under(crate::paths::Paths::under(root.path()), Folder::of(&[]));
+        let file = Layout::of(&context.paths).kubernetes("admin.conf");
+        files::write_atomic(&file, b"mine", 0o600).unwrap();
+        displace(&context, false).unwrap();
+        assert!(file.exists(), "kubeadm writes none on a worker");
+        for _ in 0..2 {
+            displace(&context, true).unwrap();
+            assert!(!file.exists());
+        }
+        files::write_atomic(&file, b"another", 0o600).unwrap();
+        assert_eq!(displace(&context, true).unwrap_err().code, "node-occupied");
+        files::remove(&file).unwrap();
+        restore_displaced(&context).unwrap();
+        assert_eq!(files::read(&file).unwrap(), b"mine");
     }
 }

@@ -4,7 +4,7 @@
 use super::config::Config;
 use super::layout::Layout;
 use super::phase::phase;
-use super::{bootstrap, claim, kubelet, mark, ready};
+use super::{bootstrap, claim, kubelet, mark, ready, root_kubeconfig};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kube::api::Api;
@@ -27,6 +27,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     }
     ready::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
+    root_kubeconfig::refresh(context);
     marks::update(&context.paths, |marks| {
         marks.finished = action.digest.clone();
     })?;

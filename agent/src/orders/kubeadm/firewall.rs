@@ -1,44 +1,128 @@
-//! What kube-proxy and network plugins leave in the kernel: their chains and interfaces go, every other rule stays.
+//! What kube-proxy and network plugins leave in the kernel: their chains, sets, interfaces and routes are removed, and all others stay.
 
 use crate::context::Context;
 use crate::host::tool::Tool;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// kube-proxy's, the kubelet's, and the port-mapping plugin's chains.
-const PREFIXES: [&str; 3] = ["KUBE-", "CNI-", "FLANNEL-"];
-/// Bridges and tunnels with the addresses of the old pod network; the next network's plugin would trip over them.
-const INTERFACES: [&str; 4] = ["cni0", "flannel.1", "kube-ipvs0", "kube-bridge"];
+/// The chains of kube-proxy, the kubelet and the common network plugins.
+const PREFIXES: [&str; 7] = [
+    "KUBE-",
+    "FLANNEL-",
+    "cali-",
+    "CILIUM_",
+    "OLD_CILIUM_",
+    "WEAVE",
+    "ANTREA-",
+];
+/// The chains of the reference CNI plugins, which Podman and nerdctl use too.
+const CNI_PREFIX: &str = "CNI-";
+const NFT_TABLES: [&str; 4] = ["kube-proxy", "calico", "flannel-ipv4", "flannel-ipv6"];
+const SET_PREFIXES: [&str; 5] = ["KUBE-", "cali40", "cali60", "cilium_", "weave-"];
+/// Bridges and tunnels that hold addresses of the old pod network, which would confuse the next network plugin.
+const INTERFACES: [&str; 23] = [
+    "cni0",
+    "flannel.1",
+    "flannel-v6.1",
+    "flannel.ipip",
+    "flannel-wg",
+    "flannel-wg-v6",
+    "vxlan.calico",
+    "vxlan-v6.calico",
+    "wireguard.cali",
+    "wg-v6.cali",
+    "bpfin.cali",
+    "cilium_host",
+    "cilium_vxlan",
+    "cilium_geneve",
+    "cilium_wg0",
+    "lxc_health",
+    "weave",
+    "vethwe-bridge",
+    "kube-ipvs0",
+    "kube-bridge",
+    "kube-dummy-if",
+    "nodelocaldns",
+    "antrea-egress0",
+];
+/// The route protocol numbers of Calico's Felix, and of BIRD, which administrators run for other purposes too.
+const FELIX: &str = "80";
+const BIRD: &str = "12";
 
-/// Each part on its own: a host without one of the tools has nothing of it to clean.
-pub async fn clean(context: &Context) {
-    for (save, restore) in [
-        ("iptables-save", "iptables-restore"),
-        ("ip6tables-save", "ip6tables-restore"),
-    ] {
-        let Ok(saved) = Tool::new(save).timeout(LIMIT).ok().await else {
-            continue;
-        };
-        let removal = removal(&saved.stdout);
-        if removal.is_empty() {
-            continue;
-        }
-        let done = Tool::new(restore)
-            .args(["--noflush", "--wait"])
-            .input(removal)
-            .timeout(LIMIT)
-            .ok()
-            .await;
-        if let Err(problem) = done {
-            context.say(format!("packet filter rules of Kubernetes stay: {problem}"));
+/// `networks` holds the CNI configurations that stay on the host. A host without one of the tools has nothing of that kind to clean.
+pub async fn clean(context: &Context, networks: &[String]) {
+    let mut prefixes = PREFIXES.to_vec();
+    prefixes.extend(networks.is_empty().then_some(CNI_PREFIX));
+    // A plugin chooses its iptables backend itself, and it may not be the host's default.
+    for tool in ["iptables", "ip6tables"] {
+        for backend in ["nft", "legacy"] {
+            remove_chains(context, &format!("{tool}-{backend}"), &prefixes).await;
         }
     }
     for family in ["ip", "ip6"] {
-        quietly("nft", &["delete", "table", family, "kube-proxy"]).await;
+        for table in NFT_TABLES {
+            quietly("nft", &["delete", "table", family, table]).await;
+        }
     }
+    remove_sets().await;
     for interface in INTERFACES {
-        quietly("ip", &["link", "delete", interface]).await;
+        let quoted = format!("\"{interface}\"");
+        if !networks.iter().any(|network| network.contains(&quoted)) {
+            quietly("ip", &["link", "delete", "dev", interface]).await;
+        }
     }
+    let pod_subnets = context.cluster().map_or("", |it| it.pod_subnet.as_str());
+    for command in route_removal(pod_subnets) {
+        quietly("ip", &command).await;
+    }
+}
+
+async fn remove_chains(context: &Context, tool: &str, prefixes: &[&str]) {
+    let Ok(saved) = Tool::new(format!("{tool}-save")).timeout(LIMIT).ok().await else {
+        return;
+    };
+    let removal = removal(&saved.stdout, prefixes);
+    if removal.is_empty() {
+        return;
+    }
+    let done = Tool::new(format!("{tool}-restore"))
+        .args(["--noflush", "--wait"])
+        .input(removal)
+        .timeout(LIMIT)
+        .ok()
+        .await;
+    if let Err(problem) = done {
+        context.say(format!("packet filter rules of Kubernetes stay: {problem}"));
+    }
+}
+
+async fn remove_sets() {
+    let list = Tool::new("ipset").args(["list", "-name"]).timeout(LIMIT);
+    let listed = list.ok().await.unwrap_or_default().stdout;
+    let is_ours = |name: &&str| SET_PREFIXES.iter().any(|it| name.starts_with(it));
+    for name in listed.lines().filter(is_ours) {
+        quietly("ipset", &["destroy", name]).await;
+    }
+}
+
+/// Arguments of `ip` that remove Calico's routes, and its address on tunl0, which is a device that cannot be deleted.
+fn route_removal(pod_subnets: &str) -> Vec<Vec<&str>> {
+    let mut commands = Vec::new();
+    for family in ["-4", "-6"] {
+        commands.push(vec![family, "route", "flush", "proto", FELIX]);
+    }
+    commands.push(vec!["route", "flush", "proto", BIRD, "dev", "tunl0"]);
+    let subnets = pod_subnets.split(',').map(str::trim);
+    for subnet in subnets.filter(|it| it.contains('/')) {
+        let family = if subnet.contains(':') { "-6" } else { "-4" };
+        commands.push(vec![
+            family, "route", "flush", "proto", BIRD, "root", subnet,
+        ]);
+        commands.push(vec![
+            family, "address", "flush", "dev", "tunl0", "to", subnet,
+        ]);
+    }
+    commands
 }
 
 /// What is not there cannot be deleted, and is not missed.
@@ -51,7 +135,8 @@ async fn quietly(program: &str, arguments: &[&str]) {
 }
 
 /// Input for `iptables-restore --noflush` that removes the chains of Kubernetes and every jump into them, at once a table.
-fn removal(saved: &str) -> String {
+fn removal(saved: &str, prefixes: &[&str]) -> String {
+    let is_ours = |chain: &str| prefixes.iter().any(|prefix| chain.starts_with(prefix));
     let mut result = String::new();
     let mut table = "";
     let mut jumps: Vec<String> = Vec::new();
@@ -65,7 +150,8 @@ fn removal(saved: &str) -> String {
             let mut words = rule.split(' ');
             let from_ours = words.next().is_some_and(is_ours);
             let to_ours = target(rule).is_some_and(is_ours);
-            if to_ours && !from_ours {
+            // Calico also adds rules without a jump to the built-in chains.
+            if (to_ours || rule.contains("--comment \"cali:")) && !from_ours {
                 jumps.push(format!("-D {rule}\n"));
             }
         } else if line == "COMMIT" && !chains.is_empty() {
@@ -84,10 +170,6 @@ fn target(rule: &str) -> Option<&str> {
     let mut words = rule.split(' ');
     words.find(|word| *word == "-j" || *word == "-g")?;
     words.next()
-}
-
-fn is_ours(chain: &str) -> bool {
-    PREFIXES.iter().any(|prefix| chain.starts_with(prefix))
 }
 
 #[cfg(test)]
@@ -123,8 +205,64 @@ COMMIT
 -X CNI-HOSTPORT-DNAT
 COMMIT
 ";
+        let removal = |saved| removal(saved, &["KUBE-", CNI_PREFIX]);
         assert_eq!(removal(saved), expected);
         assert_eq!(removal("*filter\n:INPUT ACCEPT [0:0]\nCOMMIT\n"), "");
         assert_eq!(removal(""), "");
+    }
+
+    #[test]
+    fn removes_calicos_rules_and_keeps_podmans() {
+        let saved = "\
+*filter
+:FORWARD ACCEPT [0:0]
+:CNI-FORWARD - [0:0]
+:cali-FORWARD - [0:0]
+-A FORWARD -j CNI-FORWARD
+-A FORWARD -m comment --comment \"cali:wUHh\" -j cali-FORWARD
+-A FORWARD -m comment --comment \"cali:S93h\" -m mark --mark 0x10000/0x10000 -j ACCEPT
+COMMIT
+";
+        let expected = "\
+*filter
+:cali-FORWARD - [0:0]
+-D FORWARD -m comment --comment \"cali:wUHh\" -j cali-FORWARD
+-D FORWARD -m comment --comment \"cali:S93h\" -m mark --mark 0x10000/0x10000 -j ACCEPT
+-X cali-FORWARD
+COMMIT
+";
+        assert_eq!(removal(saved, &PREFIXES), expected);
+    }
+
+    #[test]
+    fn removes_calicos_routes_and_keeps_the_hosts() {
+        let test = || {
+            if let Err(errno) = nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET) {
+                println!("SKIPPED: cannot create a network namespace: {errno}");
+                return;
+            }
+            let ip = |words: &[&str]| {
+                let output = std::process::Command::new("ip").args(words).output();
+                String::from_utf8(output.unwrap().stdout).unwrap()
+            };
+            ip(&["link", "set", "lo", "up"]);
+            for (block, protocol) in [
+                ("10.244.1.0/26", BIRD),
+                ("fd00:244::/122", BIRD),
+                ("192.168.7.0/26", FELIX),
+                ("10.244.2.0/26", "static"),
+                ("172.16.0.0/12", BIRD),
+            ] {
+                ip(&["route", "add", "blackhole", block, "proto", protocol]);
+            }
+            for command in route_removal("10.244.0.0/16, fd00:244::/56") {
+                ip(&command);
+            }
+            let left = ip(&["-4", "route"]) + &ip(&["-6", "route"]);
+            let left = left.lines().filter_map(|it| it.strip_prefix("blackhole "));
+            let left: Vec<&str> = left.filter_map(|it| it.split(' ').next()).collect();
+            assert_eq!(left, ["10.244.2.0/26", "172.16.0.0/12"]);
+        };
+        std::thread::spawn(test).join().unwrap();
     }
 }

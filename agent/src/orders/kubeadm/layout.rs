@@ -17,6 +17,17 @@ pub const SUPER_ADMIN: &str = "super-admin.conf";
 pub const KUBELET_CONF: &str = "kubelet.conf";
 pub const BOOTSTRAP_KUBELET: &str = "bootstrap-kubelet.conf";
 
+/// The manifests that kubeadm writes on a control plane.
+pub const STATIC_PODS: [&str; 4] = [
+    "etcd.yaml",
+    "kube-apiserver.yaml",
+    "kube-controller-manager.yaml",
+    "kube-scheduler.yaml",
+];
+/// What kubeadm writes into the kubelet's directory.
+pub const KUBELET_SETTINGS: [&str; 3] =
+    ["config.yaml", "instance-config.yaml", "kubeadm-flags.env"];
+
 /// What every control plane of a cluster shares, below the pki folder.
 pub const SHARED_KEYS: [&str; 8] = [
     "ca.crt",
@@ -47,7 +58,7 @@ impl<'a> Layout<'a> {
         self.kubernetes("pki")
     }
 
-    /// Beside the pki folder, as it takes its place by a rename.
+    /// Where kubeadm creates certificates before they are installed.
     pub fn staged_pki(&self) -> PathBuf {
         self.kubernetes(".quorate-pki")
     }

@@ -11,6 +11,7 @@
 //! - [`bootstrap`]: the first objects of a new cluster; [`out_of_service`]: what is done about dead nodes;
 //! - [`member`]: whose data etcd's folder holds; [`etcd_data`]: no etcd without it;
 //! - [`recover`]: a cluster of one; [`etcd_pod`]: etcd's manifest for it (pure), [`etcd_tool`]: its tool out of its image;
+//! - [`remains`]: what a reset removes, with `sandboxes`, `kubelet_data`, `cni` and [`firewall`]; [`root_kubeconfig`]: kubectl for root;
 //! - [`containers`]: ends them where no kubelet does;
 //! - [`approve`]: what kubelets ask for; [`static_pod`]: starts a component anew, [`due`]: and which ones are to be.
 
@@ -18,6 +19,7 @@ pub mod approve;
 pub mod authority;
 mod bootstrap;
 pub mod claim;
+mod cni;
 pub mod config;
 pub mod containers;
 pub mod documents;
@@ -26,13 +28,14 @@ pub mod due;
 pub mod endpoint;
 pub mod etcd_data;
 pub mod etcd_pod;
-mod etcd_tool;
+pub mod etcd_tool;
 pub mod export;
 pub mod finish;
 pub mod firewall;
 pub mod images;
 pub mod init;
 pub mod kubelet;
+mod kubelet_data;
 pub mod labels;
 pub mod layout;
 #[cfg(test)]
@@ -49,6 +52,8 @@ pub mod ready;
 pub mod recover;
 pub mod remains;
 pub mod reset;
+pub mod root_kubeconfig;
+mod sandboxes;
 pub mod start;
 pub mod static_pod;
 pub mod stop;

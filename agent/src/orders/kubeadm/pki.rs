@@ -1,5 +1,5 @@
-//! The pki folder of a control plane: made beside its place and renamed into it, so that it is there in full or not at all.
-//! kubeadm writes each key before its certificate and cannot go on from half a pair.
+//! The certificates and keys of a control plane. kubeadm cannot continue from half a key pair, so it creates them in a staging directory.
+//! They are then installed one by one, because the pki directory may hold the administrator's files too, or be a mount point.
 
 use super::config::Config;
 use super::layout::{Layout, SHARED_KEYS};
@@ -8,14 +8,35 @@ use crate::context::Context;
 use crate::host::files;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 /// What the control planes of a cluster share, by path below the pki folder.
 pub type Shared = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
+/// Installed last: when it exists, all the other files do.
+const CA_KEY: &str = "ca.key";
+/// The key pairs of a single control plane.
+const LEAVES: [&str; 7] = [
+    "apiserver",
+    "apiserver-kubelet-client",
+    "apiserver-etcd-client",
+    "front-proxy-client",
+    "etcd/server",
+    "etcd/peer",
+    "etcd/healthcheck-client",
+];
+
+/// Every file that kubeadm creates, by path below the pki directory.
+pub fn names() -> impl Iterator<Item = String> {
+    let pair = |stem: &str| [format!("{stem}.key"), format!("{stem}.crt")];
+    let leaves = LEAVES.into_iter().flat_map(pair);
+    leaves.chain(SHARED_KEYS.map(str::to_owned))
+}
+
 /// The shared keys of this node, or nothing if it has no authority.
 pub fn shared(layout: &Layout<'_>) -> Result<Option<Shared>, Problem> {
-    if !layout.pki().join("ca.key").exists() {
+    if !layout.pki().join(CA_KEY).exists() {
         return Ok(None);
     }
     let mut found = Shared::new();
@@ -43,7 +64,7 @@ pub fn received(material: &BTreeMap<String, Vec<u8>>) -> Result<Shared, Problem>
         .collect())
 }
 
-/// Makes the node's certificates below the shared authorities, or with new ones, and puts the folder in place.
+/// Makes the node's certificates below the shared authorities, or with new ones, and installs them.
 pub async fn make(
     context: &Context,
     config: &Config,
@@ -58,9 +79,38 @@ pub async fn make(
     }
     let text = config.for_certificates(&staged.display().to_string());
     phase(context, &["certs", "all"], &text).await?;
-    files::flush(&staged)?;
-    files::remove_tree(&layout.pki())?;
-    files::rename(&staged, &layout.pki())
+    install(&layout)
+}
+
+fn install(layout: &Layout<'_>) -> Result<(), Problem> {
+    let (staged, pki) = (layout.staged_pki(), layout.pki());
+    let read = |file: PathBuf| files::read_optional(&file).map(|it| it.map(Zeroizing::new));
+    files::make_folder(&pki.join("etcd"), 0o755)?;
+    // An interrupted install must not leave the keys of two clusters looking like a complete set.
+    if read(pki.join(CA_KEY))? != read(staged.join(CA_KEY))? {
+        files::remove(&pki.join(CA_KEY))?;
+    }
+    let others = names().filter(|name| name != CA_KEY);
+    for name in others.chain([CA_KEY.to_owned()]) {
+        match read(staged.join(&name))? {
+            Some(bytes) => files::write_atomic(&pki.join(&name), &bytes, mode(&name))?,
+            None => files::remove(&pki.join(&name))?,
+        }
+    }
+    files::remove_tree(&staged)
+}
+
+/// Removes kubeadm's certificates and keys, and no other file.
+pub fn remove(layout: &Layout<'_>) -> Result<(), Problem> {
+    let pki = layout.pki();
+    for name in [CA_KEY.to_owned()].into_iter().chain(names()) {
+        files::remove(&pki.join(name))?;
+    }
+    for folder in [&pki, &pki.join("etcd")] {
+        files::remove_entries(folder, |name| name.starts_with(files::TEMPORARY))?;
+    }
+    files::remove_if_empty(&pki.join("etcd"));
+    files::remove_tree(&layout.staged_pki())
 }
 
 /// As kubeadm's own: keys are for root alone.
@@ -97,5 +147,30 @@ mod tests {
         for name in ["ca.key", "sa.pub", "etcd/ca.key"] {
             assert_eq!(mode(name), 0o600);
         }
+    }
+
+    #[test]
+    fn installing_keeps_the_administrators_files_in_a_mounted_directory() {
+        use crate::host::files::testing::{bind, in_mount_namespace, touch};
+        in_mount_namespace(|root| {
+            let paths = crate::paths::Paths::under(root);
+            let layout = Layout::of(&paths);
+            let own = ["oidc-ca.pem", "etcd/backup.crt", "webhooks/client.key"];
+            for name in own {
+                touch(&root.join("disk").join(name));
+            }
+            bind(&root.join("disk"), &layout.pki());
+            for content in ["first try", "second try"] {
+                for name in names() {
+                    let file = layout.staged_pki().join(name);
+                    files::write_atomic(&file, content.as_bytes(), 0o600).unwrap();
+                }
+                install(&layout).unwrap();
+                let read = |name: &str| files::read_text(&layout.pki().join(name)).unwrap();
+                assert!(names().all(|name| read(&name) == content));
+                assert!(own.iter().all(|name| read(name) == "content"));
+                assert!(!layout.staged_pki().exists());
+            }
+        });
     }
 }

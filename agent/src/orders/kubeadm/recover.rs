@@ -129,6 +129,12 @@ fn aside(paths: &Paths, config: &Config, recovery: &str) -> PathBuf {
         .join(format!("before-{recovery}"))
 }
 
+/// Whether an entry of the data directory is a copy that a recovery made, complete or not.
+pub fn is_copy(name: &str) -> bool {
+    let id = name.trim_end_matches("-part").strip_prefix("before-");
+    id.is_some_and(|id| ulid::Ulid::from_string(id).is_ok())
+}
+
 /// Of etcd, where it waits, or in its place.
 pub fn manifest(paths: &Paths) -> Result<String, Problem> {
     let layout = Layout::of(paths);

@@ -1,243 +1,235 @@
-//! Takes a node's Kubernetes back to nothing: by kubeadm, then what kubeadm leaves behind, and all of it by hand where
-//! kubeadm is gone or cannot. Never talks to the cluster and never touches etcd's membership.
+//! Removes Kubernetes from a node. It never talks to the cluster and never changes etcd's membership.
+//!
+//! Only what quorate, kubeadm, the kubelet and etcd created is deleted, by name. `kubeadm reset` is not used: it empties whole
+//! directories, including the administrator's files and volumes that are still mounted.
 
 use super::config::Config;
-use super::layout::{BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET, Layout, SUPER_ADMIN};
-use super::phase::{judge, say_line};
-use super::{CRI_SOCKET, due, etcd_pod, firewall, kubelet, recover};
+use super::layout::{
+    BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET_CONF, Layout, STATIC_PODS, SUPER_ADMIN,
+};
+use super::{
+    cni, due, etcd_pod, firewall, kubelet, kubelet_data, pki, recover, root_kubeconfig, sandboxes,
+};
 use crate::context::Context;
-use crate::host::tool::Tool;
-use crate::host::{files, service};
+use crate::host::files;
+use crate::marks;
 use quorate_proto::v1::Problem;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-/// kubeadm stops each pod through the runtime, which gives it its grace period.
-const RESET_LIMIT: Duration = Duration::from_secs(240);
-const CONTAINER_LIMIT: Duration = Duration::from_secs(60);
-/// Network plugins keep their configuration and their address leases here; a later cluster would take them for its own.
-const NETWORK_FOLDERS: [&str; 2] = ["/etc/cni/net.d", "/var/lib/cni"];
 
 pub async fn take_back(context: &Context) -> Result<(), Problem> {
-    // Before the manifest goes that says where it is.
-    let data = own_etcd_data(context);
     if let Err(problem) = kubelet::stop().await {
         context.say(format!("the kubelet cannot be stopped: {problem}"));
     }
-    if let Err(problem) = kubeadm_reset(context).await {
-        context.say(format!(
-            "kubeadm cannot reset, going on without it: {problem}"
-        ));
-        remove_containers(context).await;
-    }
-    unmount_pods(context)?;
-    remove_files(context, &data)?;
-    firewall::clean(context).await;
+    sandboxes::remove_all(context).await;
+    let networks = remove_files(context)?;
+    firewall::clean(context, &networks).await;
     Ok(())
 }
 
-/// With a kubeconfig that is not there, so that it asks no cluster, which may be gone and would be waited for.
-async fn kubeadm_reset(context: &Context) -> Result<(), Problem> {
-    let nowhere = context.paths.runtime().join("no-such.conf");
-    let words = [
-        "reset",
-        "--force",
-        "--cleanup-tmp-dir",
-        "--skip-phases",
-        "remove-etcd-member",
-        "--cri-socket",
-        CRI_SOCKET,
-        "--kubeconfig",
-        &nowhere.display().to_string(),
-    ]
-    .map(str::to_owned);
-    let say = |line: &str| say_line(context, line);
-    let output = Tool::new("kubeadm")
-        .args(words)
-        .timeout(RESET_LIMIT.min(context.time_left()))
-        .on_line(&say)
-        .run()
-        .await?;
-    judge(&["reset"], &output)?;
-    // A runtime that does not answer is only a warning to kubeadm.
-    match output.stderr.contains("Failed to remove containers") {
-        true => Err(Problem::new(
-            "kubeadm-failed",
-            "kubeadm could not remove the containers",
-        )),
-        false => Ok(()),
-    }
-}
-
-/// containerd's own tool, which comes with it.
-async fn remove_containers(context: &Context) {
-    if service::active_state("containerd.service").await.as_deref() != Ok("active") {
-        let started = service::start("containerd.service").await;
-        if started.is_err() {
-            context
-                .say("containerd does not run: containers that still run end with the next reboot");
-            return;
-        }
-    }
-    for (kind, remove) in [("tasks", &["rm", "--force"][..]), ("containers", &["rm"])] {
-        let listed = Tool::new("ctr")
-            .args(["--namespace", "k8s.io", kind, "ls", "--quiet"])
-            .timeout(CONTAINER_LIMIT)
-            .ok()
-            .await;
-        let Ok(listed) = listed else {
-            context.say(
-                "the containers cannot be listed: those that still run end with the next reboot",
-            );
-            return;
-        };
-        let names: Vec<&str> = listed.stdout.split_whitespace().collect();
-        if names.is_empty() {
-            continue;
-        }
-        let removed = Tool::new("ctr")
-            .args(["--namespace", "k8s.io", kind])
-            .args(remove.iter().copied())
-            .args(names)
-            .timeout(CONTAINER_LIMIT)
-            .ok()
-            .await;
-        if let Err(problem) = removed {
-            context.say(format!("some containers stay: {problem}"));
-        }
-    }
-}
-
-/// Volumes of pods are mounts below the kubelet's folder; removing files through them would remove the volumes' content.
-fn unmount_pods(context: &Context) -> Result<(), Problem> {
-    let table = files::read_text(Path::new("/proc/self/mountinfo"))?;
-    for mount in mounts_below(&table, &context.paths.at(KUBELET)) {
-        nix::mount::umount2(&mount, nix::mount::MntFlags::MNT_DETACH).map_err(|error| {
-            Problem::new("mount", format!("cannot unmount a pod's volume: {error}"))
-                .at(mount.display().to_string())
-        })?;
-    }
-    Ok(())
-}
-
-/// Deepest first; the folder itself, which may be a disk of its own, stays.
-fn mounts_below(table: &str, folder: &Path) -> Vec<PathBuf> {
-    let mut found: Vec<PathBuf> = table
-        .lines()
-        .filter_map(|line| line.split(' ').nth(4))
-        .map(|path| PathBuf::from(path.replace("\\040", " ")))
-        .filter(|path| path.starts_with(folder) && path != folder)
-        .collect();
-    found.sort();
-    found.reverse();
-    found
-}
-
-fn remove_files(context: &Context, etcd_data: &[String]) -> Result<(), Problem> {
+/// Returns the network configurations that stay.
+fn remove_files(context: &Context) -> Result<Vec<String>, Problem> {
     let paths = &context.paths;
     let layout = Layout::of(paths);
-    for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN, &BOOTSTRAP_KUBELET]) {
+    kubelet_data::remove(context)?;
+    let networks = cni::retire(context)?;
+    if is_control_plane(context)? {
+        remove_control_plane(context)?;
+    }
+    for name in [KUBELET_CONF, BOOTSTRAP_KUBELET] {
         files::remove(&layout.kubernetes(name))?;
     }
-    files::remove(&layout.member_record())?;
+    files::remove(&layout.pki().join("ca.crt"))?;
+    let backups = layout.kubernetes("tmp");
+    files::remove_entries(&backups, |name| name.starts_with("kubeadm-"))?;
+    files::remove_if_empty(&backups);
     files::remove(&due::place(paths))?;
-    files::remove_tree(&layout.staged_pki())?;
     files::remove_tree(&paths.runtime().join("kubeadm"))?;
-    let folders = [layout.manifests(), layout.pki(), layout.kubernetes("tmp")];
-    let others = [KUBELET, ETCD_DATA].into_iter().chain(NETWORK_FOLDERS);
-    for folder in folders.into_iter().chain(others.map(|it| paths.at(it))) {
-        empty(&folder)?;
-        // It may be on another disk than the mark that says it is empty.
-        files::flush(&folder)?;
-    }
-    for data in etcd_data {
-        files::remove_tree(&paths.at(data).join("member"))?;
-        files::flush(&paths.at(data))?;
-    }
-    Ok(())
+    Ok(networks)
 }
 
-/// Where etcd has its data, and where the user's documents put it by now, if anywhere else than usual.
-fn own_etcd_data(context: &Context) -> Vec<String> {
+/// On a worker, an admin.conf or etcd data was put there by the administrator.
+fn is_control_plane(context: &Context) -> Result<bool, Problem> {
+    let marks = marks::load(&context.paths)?;
+    let steps = [marks.authority, marks.init, marks.prepared, marks.finished];
+    let listed_as_worker = context.node().is_ok_and(|it| it.worker && !it.member);
+    Ok(steps.iter().any(|it| !it.is_empty()) || marks.worker.is_empty() && !listed_as_worker)
+}
+
+fn remove_control_plane(context: &Context) -> Result<(), Problem> {
+    let paths = &context.paths;
+    let layout = Layout::of(paths);
+    // The data goes before the manifest that says where it is.
+    files::remove_entries(&paths.at(&etcd_data(context)), |name| {
+        name == "member" || recover::is_copy(name)
+    })?;
+    files::remove(&layout.member_record())?;
+    for folder in [layout.manifests(), layout.kubernetes("tmp")] {
+        files::remove_entries(&folder, |name| STATIC_PODS.contains(&name))?;
+    }
+    root_kubeconfig::remove(paths)?;
+    for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
+        files::remove(&layout.kubernetes(name))?;
+    }
+    pki::remove(&layout)
+}
+
+/// The data directory of etcd's static pod, or the configured one if there is no pod yet.
+fn etcd_data(context: &Context) -> String {
     let manifest = recover::manifest(&context.paths);
-    let present = manifest.and_then(|text| etcd_pod::data(&text)).ok();
-    let wished = || {
+    let in_use = manifest.and_then(|text| etcd_pod::data(&text)).ok();
+    let configured = || {
         let config = Config::build(context.cluster().ok()?, context.node().ok()?).ok()?;
         Some(config.etcd_data().to_owned())
     };
-    let both = present.into_iter().chain(wished());
-    both.filter(|data| data != ETCD_DATA).collect()
-}
-
-/// Removes all that is in the folder; the folder may be a mount point.
-fn empty(folder: &Path) -> Result<(), Problem> {
-    let entries = match fs::read_dir(folder) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => {
-            return Err(
-                Problem::new("file", format!("cannot list a folder: {error}"))
-                    .at(folder.display().to_string()),
-            );
-        }
-    };
-    for entry in entries.flatten() {
-        // A link to a folder is removed as the link that it is.
-        match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            true => files::remove_tree(&entry.path())?,
-            false => files::remove(&entry.path())?,
-        }
-    }
-    Ok(())
+    let folder = in_use.or_else(configured);
+    folder.unwrap_or_else(|| ETCD_DATA.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::files::write_atomic;
+    use crate::host::files::testing::{bind, in_mount_namespace, touch};
     use crate::orders::install::testing::{Folder, context_under};
     use crate::paths::Paths;
+    use std::fs::{self, File};
+    use std::time::{Duration, SystemTime};
 
-    #[test]
-    fn data_is_found_where_the_pod_has_it() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
-        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
-        assert!(own_etcd_data(&context).is_empty());
-        let manifest = Layout::of(&paths).etcd_manifest();
-        for (folder, expected) in [("/var/lib/etcd", &[][..]), ("/srv/etcd", &["/srv/etcd"])] {
-            let text = etcd_pod::SAMPLE.replace("/var/lib/etcd", folder);
-            write_atomic(&manifest, text.as_bytes(), 0o600).unwrap();
-            assert_eq!(own_etcd_data(&context), expected);
+    const OF_EVERY_NODE: [&str; 8] = [
+        "/etc/kubernetes/pki/ca.crt",
+        "/etc/kubernetes/kubelet.conf",
+        "/etc/kubernetes/tmp/kubeadm-kubelet-config123/config.yaml",
+        "/var/lib/kubelet/config.yaml",
+        "/var/lib/kubelet/cpu_manager_state",
+        "/var/lib/kubelet/pki/kubelet-client-2026-11-20-23-50-48.pem",
+        "/var/lib/kubelet/pods/a/etc-hosts",
+        "/etc/cni/net.d/10-calico.conflist",
+    ];
+    const OF_A_CONTROL_PLANE: [&str; 9] = [
+        "/etc/kubernetes/admin.conf",
+        "/etc/kubernetes/manifests/kube-apiserver.yaml",
+        "/etc/kubernetes/tmp/kube-scheduler.yaml",
+        "/etc/kubernetes/pki/sa.key",
+        "/etc/kubernetes/pki/etcd/peer.key",
+        "/etc/kubernetes/pki/.quorate-next.apiserver.key",
+        "/var/lib/etcd/member/snap/db",
+        "/var/lib/etcd/before-01JD0000000000000000000001/member/snap/db",
+        "/var/lib/etcd/before-01JD0000000000000000000002-part/member/snap/db",
+    ];
+    const OF_THE_ADMINISTRATOR: [&str; 14] = [
+        "/etc/kubernetes/audit-policy.yaml",
+        "/etc/kubernetes/pki/oidc-ca.pem",
+        "/etc/kubernetes/pki/etcd/backup-client.crt",
+        "/etc/kubernetes/manifests/kube-vip.yaml",
+        "/etc/kubernetes/tmp/notes",
+        "/etc/cni/net.d/87-podman.conflist",
+        "/var/lib/cni/networks/podman/10.88.0.2",
+        "/var/lib/etcd/lost+found/#12",
+        "/var/lib/etcd/before-upgrade/db",
+        "/var/lib/etcd/default/member/snap/db",
+        "/var/lib/kubelet/config.json",
+        "/var/lib/kubelet/pki/registry-ca.pem",
+        "/var/lib/kubelet/seccomp/audit.json",
+        "/root/.kube/config",
+    ];
+
+    fn create(paths: &Paths, lists: &[&[&str]]) {
+        for file in lists.concat() {
+            touch(&paths.at(file));
         }
     }
 
+    /// Resets twice, and returns those of the files that still exist.
+    fn survivors<'a>(paths: &Paths, lists: &[&[&'a str]]) -> Vec<&'a str> {
+        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+        for _ in 0..2 {
+            remove_files(&context).unwrap();
+        }
+        let mut all = lists.concat();
+        all.retain(|file| paths.at(file).exists());
+        all
+    }
+
+    const ALL: [&[&str]; 3] = [&OF_EVERY_NODE, &OF_A_CONTROL_PLANE, &OF_THE_ADMINISTRATOR];
+
     #[test]
-    fn unmounts_the_deepest_first_and_never_the_folder_itself() {
-        let table = "\
-21 1 0:20 / /var/lib/kubelet rw - ext4 /dev/vdb rw
-22 1 0:21 / /var/lib/kubelet/pods/a rw - tmpfs tmpfs rw
-23 1 0:22 / /var/lib/kubelet/pods/a/b\\040c rw - tmpfs tmpfs rw
-24 1 0:23 / /var/lib/kubelet-other rw - tmpfs tmpfs rw
-25 1 0:24 / / rw - overlay overlay rw
-";
-        let found = mounts_below(table, Path::new("/var/lib/kubelet"));
-        let expected = ["/var/lib/kubelet/pods/a/b c", "/var/lib/kubelet/pods/a"];
-        assert_eq!(found, expected.map(PathBuf::from));
+    fn a_control_plane_keeps_the_administrators_files() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        create(&paths, &ALL);
+        assert_eq!(survivors(&paths, &ALL), OF_THE_ADMINISTRATOR);
     }
 
     #[test]
-    fn empties_without_following_links() {
+    fn directories_may_be_mount_points() {
+        in_mount_namespace(|root| {
+            let paths = Paths::under(root);
+            for (disk, folder) in [
+                ("a", "/var/lib/etcd"),
+                ("b", "/var/lib/kubelet"),
+                ("c", "/etc/kubernetes/pki"),
+                ("d", "/etc/kubernetes/manifests"),
+            ] {
+                fs::create_dir(root.join(disk)).unwrap();
+                bind(&root.join(disk), &paths.at(folder));
+            }
+            create(&paths, &ALL);
+            assert_eq!(survivors(&paths, &ALL), OF_THE_ADMINISTRATOR);
+        });
+    }
+
+    #[test]
+    fn a_worker_keeps_files_that_only_look_like_a_control_planes() {
         let root = tempfile::tempdir().unwrap();
-        let keep = root.path().join("keep/file");
-        write_atomic(&keep, b"x", 0o600).unwrap();
-        let folder = root.path().join("folder");
-        write_atomic(&folder.join("sub/file"), b"x", 0o600).unwrap();
-        std::os::unix::fs::symlink(root.path().join("keep"), folder.join("link")).unwrap();
-        empty(&folder).unwrap();
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
-        assert!(keep.exists());
-        empty(&root.path().join("missing")).unwrap();
+        let paths = Paths::under(root.path());
+        marks::update(&paths, |marks| marks.worker = "digest".into()).unwrap();
+        create(&paths, &ALL);
+        assert_eq!(survivors(&paths, &ALL), ALL[1..].concat());
+    }
+
+    #[test]
+    fn only_the_data_directory_of_the_pod_is_cleared() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        let data = ["/srv/etcd/member/snap/db", "/var/lib/etcd/member/snap/db"];
+        create(&paths, &[&data]);
+        let text = etcd_pod::SAMPLE.replace("/var/lib/etcd", "/srv/etcd");
+        files::write_atomic(&Layout::of(&paths).etcd_manifest(), text.as_bytes(), 0o600).unwrap();
+        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+        remove_files(&context).unwrap();
+        assert_eq!(data.map(|file| paths.at(file).exists()), [false, true]);
+    }
+
+    #[test]
+    fn a_network_is_retired_only_if_it_was_written_after_the_join() {
+        let leases = [
+            "/var/lib/cni/networks/pods/10.244.1.2",
+            "/var/lib/cni/results/pods-0a1b-eth0",
+        ];
+        let others = ["/var/lib/cni/results/pods-two-0a1b-eth0"];
+        for (name, before_join, expected) in [
+            ("10-flannel.conflist", false, None),
+            ("10-flannel.conflist", true, Some("10-flannel.conflist")),
+            ("10-own.conflist", true, Some("10-own.conflist")),
+            (
+                "10-own.conflist",
+                false,
+                Some("10-own.conflist.quorate-removed"),
+            ),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let paths = Paths::under(root.path());
+            let later = ["/etc/kubernetes/pki/ca.crt", "/etc/cni/net.d/99-mine.conf"];
+            create(&paths, &[&later, &leases, &others]);
+            let folder = paths.at("/etc/cni/net.d");
+            fs::write(folder.join(name), r#"{"name": "pods"}"#).unwrap();
+            if before_join {
+                let earlier = SystemTime::now() - Duration::from_secs(60);
+                let file = File::open(folder.join(name)).unwrap();
+                file.set_modified(earlier).unwrap();
+            }
+            let left = survivors(&paths, &[&leases, &others]);
+            assert_eq!(left.len(), if before_join { 3 } else { 1 }, "{name}");
+            let expected: Vec<&str> = expected.into_iter().chain(["99-mine.conf"]).collect();
+            assert_eq!(files::entries(&folder).unwrap(), expected);
+        }
     }
 }

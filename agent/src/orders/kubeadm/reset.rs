@@ -1,6 +1,6 @@
 //! Takes this node out of its cluster on its own side. Its etcd member must be gone from the cluster already.
 
-use super::remains;
+use super::{claim, remains};
 use crate::context::{Context, Done, Outcome};
 use crate::marks;
 use quorate_proto::v1::{Marks, Reset};
@@ -13,6 +13,8 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
     remains::take_back(context).await?;
     // Last, so that a reset that was cut short is still seen as a node with a cluster on it.
     marks::update(&context.paths, forget)?;
+    // After the marks: a repeated reset would take these files for kubeadm's.
+    claim::restore_displaced(context)?;
     Ok(Outcome::done())
 }
 

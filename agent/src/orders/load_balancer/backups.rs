@@ -3,58 +3,93 @@
 use super::render::intact_digest;
 use crate::host::files;
 use quorate_proto::v1::Problem;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Of quorate's own, and of those that somebody else has written: enough to find what was there before today's changes.
+/// How many copies of quorate's own files are kept, and how many of those that were edited by hand.
 const KEPT: usize = 5;
 const MARK: &str = ".quorate-";
 
-/// Keeps a copy of the file that is about to be replaced, and drops the oldest ones of its sort. The pool of servers changes often; what a
-/// person has written is nowhere else, and does not go for that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Author {
+    Quorate,
+    /// Written by quorate, then edited by hand.
+    Edited,
+    /// The administrator's or the package's. Such a copy is never deleted.
+    Other,
+}
+
+/// Keeps a copy of the file that is about to be replaced, and drops the oldest copies of the same author.
 pub fn keep(file: &Path, content: &[u8]) -> Result<(), Problem> {
-    let (Some(folder), Some(name)) = (file.parent(), file.file_name().and_then(|n| n.to_str()))
-    else {
-        return Ok(());
-    };
-    let prefix = format!("{name}{MARK}");
-    let mut numbers: Vec<u64> = std::fs::read_dir(folder)
-        .map_err(|error| {
-            Problem::new("file", format!("cannot list a folder: {error}"))
-                .at(folder.display().to_string())
-        })?
-        .flatten()
-        .filter_map(|entry| number(&prefix, entry.file_name().to_str()?))
-        .collect();
-    numbers.sort_unstable();
-    let copy = |number: u64| folder.join(format!("{prefix}{number}"));
+    let mut numbers = numbers(file)?;
     let last = numbers.last().copied();
-    // By an earlier run that was killed before it replaced the file.
-    if last.is_some_and(|it| std::fs::read(copy(it)).is_ok_and(|kept| kept == content)) {
+    // An earlier run was killed before it replaced the file.
+    if last.is_some_and(|it| files::read(&copy(file, it)).is_ok_and(|kept| kept == content)) {
         return Ok(());
     }
-    let next = last.map_or(1, |last| last.saturating_add(1));
-    files::write_atomic(&copy(next), content, 0o644)?;
-    let own = is_own(content);
-    // One that cannot be read stays.
-    numbers.retain(|it| std::fs::read(copy(*it)).is_ok_and(|text| is_own(&text) == own));
+    let next = copy(file, last.map_or(1, |last| last.saturating_add(1)));
+    match file.exists() {
+        // It may hold passwords that its mode protects.
+        true => files::write_like(&next, file, content)?,
+        false => files::write_atomic(&next, content, 0o644)?,
+    }
+    let written_by = author(content);
+    if written_by == Author::Other {
+        return Ok(());
+    }
+    numbers.retain(|it| is_by(&copy(file, *it), written_by));
     let dropped = (numbers.len() + 1).saturating_sub(KEPT);
     for number in numbers.into_iter().take(dropped) {
-        files::remove(&copy(number))?;
+        files::remove(&copy(file, number))?;
     }
     Ok(())
 }
 
-/// As quorate wrote it, and untouched since.
-fn is_own(content: &[u8]) -> bool {
-    std::str::from_utf8(content).is_ok_and(|text| intact_digest(text).is_some())
+/// Replaces quorate's configuration with the last one that quorate did not write, or removes it if there was none.
+pub fn restore_original(file: &Path) -> Result<(), Problem> {
+    let Some(present) = files::read_optional(file)? else {
+        return Ok(());
+    };
+    match author(&present) {
+        Author::Other => return Ok(()),
+        Author::Edited => keep(file, &present)?,
+        Author::Quorate => {}
+    }
+    let mut copies = numbers(file)?.into_iter().map(|it| copy(file, it));
+    match copies.rfind(|copy| is_by(copy, Author::Other)) {
+        Some(original) => files::write_like(file, &original, &files::read(&original)?),
+        None => files::remove(file),
+    }
 }
 
-fn number(prefix: &str, name: &str) -> Option<u64> {
-    let digits = name.strip_prefix(prefix)?;
-    digits
-        .parse()
-        .ok()
-        .filter(|n: &u64| n.to_string() == digits)
+fn author(content: &[u8]) -> Author {
+    let text = String::from_utf8_lossy(content);
+    match intact_digest(&text) {
+        Some(_) => Author::Quorate,
+        None if text.starts_with("# Written by quorate-agent") => Author::Edited,
+        None => Author::Other,
+    }
+}
+
+fn is_by(copy: &Path, wanted: Author) -> bool {
+    files::read(copy).is_ok_and(|content| author(&content) == wanted)
+}
+
+fn copy(file: &Path, number: u64) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(format!("{MARK}{number}"));
+    name.into()
+}
+
+/// The numbers of the existing copies, oldest first.
+fn numbers(file: &Path) -> Result<Vec<u64>, Problem> {
+    let folder = file.parent().unwrap_or(Path::new("/"));
+    let number = |name: &String| {
+        let number = name.rsplit_once(MARK)?.1.parse().ok()?;
+        (copy(file, number) == folder.join(name)).then_some(number)
+    };
+    let mut numbers: Vec<u64> = files::entries(folder)?.iter().filter_map(number).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
 }
 
 #[cfg(test)]
@@ -63,13 +98,15 @@ mod tests {
     use crate::orders::load_balancer::render::{Family, render};
     use quorate_proto::v1::ConfigureLoadBalancer;
 
+    const EDITED: &str = "# Written by quorate-agent; changes are overwritten.\nedit ";
+
     #[test]
     fn the_last_few_are_kept() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("haproxy.cfg");
         std::fs::write(folder.path().join("haproxy.cfg.quorate-draft"), "").unwrap();
         for change in 1..=9 {
-            keep(&file, format!("old {change}").as_bytes()).unwrap();
+            keep(&file, format!("{EDITED}{change}").as_bytes()).unwrap();
         }
         let mut names: Vec<String> = std::fs::read_dir(folder.path())
             .unwrap()
@@ -80,7 +117,7 @@ mod tests {
             ["5", "6", "7", "8", "9", "draft"].map(|n| format!("haproxy.cfg.quorate-{n}"));
         assert_eq!(names, expected);
         let newest = std::fs::read_to_string(folder.path().join("haproxy.cfg.quorate-9"));
-        assert_eq!(newest.unwrap(), "old 9");
+        assert_eq!(newest.unwrap(), format!("{EDITED}9"));
     }
 
     #[test]
@@ -99,5 +136,24 @@ mod tests {
         let copy = |number: &u64| folder.path().join(format!("haproxy.cfg.quorate-{number}"));
         let kept: Vec<u64> = (1..=9).filter(|it| copy(it).exists()).collect();
         assert_eq!(kept, [1, 5, 6, 7, 8, 9]);
+    }
+
+    #[test]
+    fn the_administrators_file_comes_back_with_its_mode() {
+        use std::os::unix::fs::MetadataExt;
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("haproxy.cfg");
+        files::write_atomic(&file, b"mine", 0o640).unwrap();
+        for change in 0..9 {
+            keep(&file, &files::read(&file).unwrap()).unwrap();
+            files::write_atomic(&file, format!("{EDITED}{change}").as_bytes(), 0o644).unwrap();
+        }
+        for _ in 0..2 {
+            restore_original(&file).unwrap();
+            assert_eq!(files::read(&file).unwrap(), b"mine");
+            assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o640);
+        }
+        let last_edit = files::read_text(&copy(&file, 10)).unwrap();
+        assert_eq!(last_edit, format!("{EDITED}8"));
     }
 }

@@ -1,7 +1,7 @@
-//! Takes the load balancer of a node that leaves down. HAProxy stays installed, without a configuration of ours.
+//! Takes the load balancer of a node that leaves down. HAProxy stays installed, with the configuration that it had before.
 
 use super::render::FILE;
-use super::{UNIT, health};
+use super::{UNIT, backups, health};
 use crate::context::Context;
 use crate::host::{files, service};
 use crate::marks;
@@ -17,7 +17,7 @@ pub async fn run(context: &Context) -> Result<(), Problem> {
     if service::property(UNIT, "LoadState").await? == "loaded" {
         service::disable(UNIT).await?;
     }
-    files::remove(&paths.at(FILE))?;
+    backups::restore_original(&paths.at(FILE))?;
     files::remove(&paths.at(health::FILE))?;
     // Last: what was cut short is gone on with.
     marks::update(paths, |marks| {

@@ -3,16 +3,19 @@
 use super::finding::{fatal, of_path, ok, warning};
 use super::role::Role;
 use crate::context::Context;
-use crate::host::service;
+use crate::host::{files, service};
 use crate::orders::install::documents::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Marks, Problem};
-use std::fs;
 use std::path::Path;
 
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
-/// Data and configuration of a member of an etcd cluster of its own; what Debian's etcd left beside them is no obstacle.
-const ETCD_OWN: [&str; 2] = ["/var/lib/etcd/quorate", "/etc/quorate/etcd"];
+/// The data and the configuration of a member of the etcd distribution. Debian's own etcd data beside them is no obstacle.
+const ETCD_DATA: &str = "/var/lib/etcd/quorate";
+const ETCD_CONFIGURATION: &str = "/etc/quorate/etcd";
+/// etcd keeps all of its data in this entry of its data directory, and ignores others such as lost+found.
+const MEMBER: &[&str] = &["member"];
+const MEMBER_CONFIGURATION: &[&str] = &["etcd.env", "pki/ca.crt", "pki/ca.key"];
 const CNI: &str = "/etc/cni/net.d";
 /// How the files end that containerd reads there. Packages put others there, to keep the folder.
 const CNI_READ: [&str; 3] = [".conf", ".conflist", ".json"];
@@ -27,8 +30,8 @@ const SOCKETS: [&str; 3] = [
 enum Place {
     /// Must not exist.
     File(String),
-    /// Must be absent or empty.
-    Folder(String),
+    /// Must not hold any of these paths.
+    Folder(String, &'static [&'static str]),
 }
 
 pub async fn check(
@@ -80,7 +83,7 @@ fn judge_mark(mark: &str, cluster: &str, file: &Path) -> Finding {
 
 fn places(role: Role, documents: &Documents) -> Vec<Place> {
     let file = |path: &str| Place::File(path.to_owned());
-    let folder = |path: &str| Place::Folder(path.to_owned());
+    let folder = |path: &str, names| Place::Folder(path.to_owned(), names);
     let mut places = Vec::new();
     if role.containers() {
         places.push(file(KUBELET_CONF));
@@ -96,21 +99,22 @@ fn places(role: Role, documents: &Documents) -> Vec<Place> {
             ]
             .map(|pod| Place::File(format!("/etc/kubernetes/manifests/{pod}.yaml"))),
         );
-        places.push(folder(documents.etcd_data()));
+        places.push(folder(documents.etcd_data(), MEMBER));
     } else if role.containers() {
         places.push(file("/etc/kubernetes/pki/ca.crt"));
     }
     if role.member && role.distribution == Distribution::Etcd {
-        places.extend(ETCD_OWN.map(folder));
+        places.push(folder(ETCD_DATA, MEMBER));
+        places.push(folder(ETCD_CONFIGURATION, MEMBER_CONFIGURATION));
     }
     places
 }
 
-/// The file itself, or what is in the folder.
+/// The file itself, or what is in the way in the directory.
 fn found(paths: &Paths, place: &Place) -> Vec<String> {
     match place {
         Place::File(path) => existing(paths, &[path]),
-        Place::Folder(path) => entries(paths, path),
+        Place::Folder(path, names) => existing(&Paths::under(paths.at(path)), names),
     }
 }
 
@@ -119,20 +123,8 @@ fn existing(paths: &Paths, places: &[&str]) -> Vec<String> {
     there.map(|place| (*place).to_owned()).collect()
 }
 
-fn entries(paths: &Paths, folder: &str) -> Vec<String> {
-    let Ok(entries) = fs::read_dir(paths.at(folder)) else {
-        return Vec::new();
-    };
-    let mut names: Vec<String> = entries
-        .flatten()
-        .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .collect();
-    names.sort();
-    names
-}
-
 fn networks(paths: &Paths) -> Vec<String> {
-    let mut names = entries(paths, CNI);
+    let mut names = files::entries(&paths.at(CNI)).unwrap_or_default();
     names.retain(|name| CNI_READ.iter().any(|ending| name.ends_with(ending)));
     names
 }
@@ -144,7 +136,7 @@ fn judge_place(place: &Place, found: &[String]) -> Finding {
             path,
             format!("{path} exists"),
         ),
-        Place::Folder(path) => {
+        Place::Folder(path, _) => {
             let what = format!("{path} is not empty: {}", found.join(", "));
             (of_path("DirAvailable", path), path, what)
         }
@@ -157,7 +149,7 @@ fn judge_place(place: &Place, found: &[String]) -> Finding {
         Problem::new("leftover", what)
             .at(path.clone())
             .because("this machine was part of another cluster")
-            .next("if nothing of it is needed: `kubeadm reset` or stop its etcd, then remove this path"),
+            .next("if nothing of it is needed: `kubeadm reset` or stop its etcd, then remove what is named here"),
     )
 }
 
@@ -220,6 +212,7 @@ mod tests {
     use super::*;
     use crate::marks;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
+    use std::fs;
 
     fn names(role: Role) -> Vec<String> {
         let places = places(role, &Documents::default());
@@ -255,13 +248,15 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_a_leftover_only_with_content() {
+    fn a_data_directory_is_a_leftover_only_with_etcd_data() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
-        let place = Place::Folder("/var/lib/etcd".into());
+        let place = Place::Folder("/var/lib/etcd".into(), MEMBER);
         let severity = || judge_place(&place, &found(&paths, &place)).severity();
         assert_eq!(severity(), Good);
-        fs::create_dir_all(paths.at("/var/lib/etcd")).expect("folder");
+        for other in ["lost+found", "default/member", "backups"] {
+            fs::create_dir_all(paths.at("/var/lib/etcd").join(other)).expect("folder");
+        }
         assert_eq!(severity(), Good);
         fs::create_dir(paths.at("/var/lib/etcd/member")).expect("folder");
         assert_eq!(severity(), Fatal);

@@ -10,7 +10,26 @@ use std::net::IpAddr;
 /// kubeadm's own default.
 const SERVICES: &str = "10.96.0.0/12";
 /// Interfaces that container networks make: their routes are this cluster's, or go with the leftovers.
-const OF_CONTAINERS: [&str; 7] = ["cni", "cali", "cilium", "flannel", "kube", "docker", "veth"];
+const OF_CONTAINERS: [&str; 16] = [
+    "cni",
+    "cali",
+    "tunl0",
+    "vxlan.calico",
+    "vxlan-v6.calico",
+    "wireguard.cali",
+    "wg-v6.cali",
+    "cilium",
+    "lxc_health",
+    "flannel",
+    "weave",
+    "antrea",
+    "ovn0",
+    "kube",
+    "docker",
+    "veth",
+];
+/// The interface that the kernel lists for a blackhole or unreachable route.
+const NO_INTERFACE: &str = "*";
 
 pub fn check(
     context: &Context,
@@ -70,7 +89,10 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
         let container = OF_CONTAINERS
             .iter()
             .any(|prefix| route.interface.starts_with(prefix));
-        !container && !route.block.is_everything() && route.interface != "lo"
+        // Calico adds a blackhole route for each block of pod addresses on the node.
+        let pod_block =
+            route.interface == NO_INTERFACE && blocks.iter().any(|it| it.holds(&route.block));
+        !container && !pod_block && !route.block.is_everything() && route.interface != "lo"
     };
     let meets = |route: &Route| blocks.iter().find(|block| block.overlaps(&route.block));
     let met = routes
@@ -78,7 +100,7 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
         .filter(foreign)
         .filter_map(|route| Some((route, meets(route)?)))
         // The machine's own network is worse than one behind a gateway.
-        .max_by_key(|(route, _)| route.direct);
+        .max_by_key(|(route, _)| is_attached(route));
     match met {
         None => ok(name, format!("{subnet} is free")),
         Some((route, block)) => {
@@ -88,13 +110,17 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
                 with,
                 "traffic to these addresses would go to pods or services instead",
             );
-            if route.direct {
+            if is_attached(route) {
                 fatal(name, problem)
             } else {
                 warning(name, problem)
             }
         }
     }
+}
+
+fn is_attached(route: &Route) -> bool {
+    route.direct && route.interface != NO_INTERFACE
 }
 
 fn overlap(block: &Block, with: String, harm: &str) -> Problem {
@@ -178,6 +204,22 @@ mod tests {
                 expected,
                 "{pods} {services}"
             );
+        }
+    }
+
+    #[test]
+    fn routes_that_a_network_plugin_left_are_no_obstacle() {
+        for (block, interface, expected) in [
+            ("10.244.7.64/26", "*", Good),
+            ("10.244.8.0/26", "tunl0", Good),
+            ("10.244.8.0/32", "vxlan.calico", Good),
+            ("10.244.0.0/16", "weave", Good),
+            ("10.0.0.0/8", "*", Warning),
+            ("10.244.8.0/24", "vxlan7", Fatal),
+        ] {
+            let routes = [route(block, interface, true)];
+            let finding = judge_subnet("PodSubnet", "10.244.0.0/16", &[], &routes);
+            assert_eq!(finding.severity(), expected, "{block} {interface}");
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::host::files;
 use crate::host::pair::Pair;
 use crate::kube::kubeconfig::{Kubeconfig, with_pair};
 use crate::orders::kubeadm::layout::{KUBECONFIGS, KUBELET_CONF, Layout, SUPER_ADMIN};
-use crate::orders::kubeadm::{API_PORT, claim, due, ready};
+use crate::orders::kubeadm::{API_PORT, claim, due, ready, root_kubeconfig};
 use crate::orders::serving::prove;
 use crate::orders::serving::subject::{PEER_PORT, Serving, load_authority};
 use quorate_pki::Authority;
@@ -58,6 +58,7 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
         context.say(format!("renewing {}", file.display()));
         files::write_like(file, file, text.as_bytes())?;
     }
+    root_kubeconfig::refresh(context);
     match without_quorum {
         true => due::begin(context, &due).await?,
         false => due::settle(context, &due).await?,

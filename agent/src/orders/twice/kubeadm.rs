@@ -117,7 +117,10 @@ pub fn prepare_member() -> Case {
 /// Killed before it is marked, a join is taken back and made anew: kubeadm does not join over an earlier one.
 pub fn join_worker() -> Case {
     let order = JoinWorker { digest: "d".into() };
-    let there = |world: &World<'_>| world.machine().unit(KUBELET).enabled = true;
+    let there = |world: &World<'_>| {
+        world.runs(CONTAINERD);
+        world.machine().unit(KUBELET).enabled = true;
+    };
     let order = worker(case(Kubeadm, Action::JoinWorker(order), there));
     Case {
         material: Some(JoinMaterial {

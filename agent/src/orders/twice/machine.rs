@@ -52,7 +52,8 @@ pub fn only_reads(words: &[&str]) -> bool {
         | ["kubectl", _, _, _, _, "rollout", ..] => true,
         ["ctr", rest @ ..] => rest.contains(&"ls") || *rest == ["version"],
         ["dpkg-query" | "containerd" | "/usr/sbin/haproxy", ..] => true,
-        ["iptables-save" | "ip6tables-save" | "nft" | "ip", ..] => true,
+        ["ipset" | "nft" | "ip", ..] => true,
+        [program] => program.ends_with("-save"),
         _ => false,
     }
 }
@@ -230,6 +231,11 @@ impl Machine {
                 let running = self.containers.iter().map(|it| format!("{it} 1 RUNNING"));
                 format!("TASK PID STATUS\n{}", lines(running))
             }
+            ["tasks" | "containers", "ls", "--quiet"] => lines(self.containers.iter()),
+            ["tasks", "rm", "--force", ids @ ..] => {
+                self.containers.retain(|id| !ids.contains(&id.as_str()));
+                String::new()
+            }
             ["tasks", "kill", "--signal", _, id] => {
                 self.containers.remove(*id);
                 String::new()
@@ -242,7 +248,6 @@ impl Machine {
         match words {
             ["version", ..] => return says("v1.33.13\n".to_owned()),
             ["config", "images", ..] => {}
-            ["reset", ..] => self.containers.clear(),
             ["init", "phase", "certs", "all", "--config", file] => {
                 let text = fs::read_to_string(file).expect("a configuration");
                 let folder = text.split("\"certificatesDir\": \"").nth(1);

@@ -13,7 +13,7 @@ use crate::orders::kubeadm::kubelet::UNIT;
 use crate::orders::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF, Layout};
 use crate::orders::kubeadm::ready::{self, until};
 use crate::orders::kubeadm::worker::kubelet_target;
-use crate::orders::kubeadm::{API_PORT, claim, due};
+use crate::orders::kubeadm::{API_PORT, claim, due, root_kubeconfig};
 use jiff::Timestamp;
 use quorate_proto::v1::{Problem, SetNodeEndpoint};
 use serde_json::Value;
@@ -41,6 +41,9 @@ pub async fn run(context: &Context, order: &SetNodeEndpoint) -> Done {
             Some(text) => files::write_like(file, file, text.as_bytes())?,
             None => files::remove(file)?,
         }
+    }
+    if context.node()?.member {
+        root_kubeconfig::refresh(context);
     }
     due::settle(context, &due).await?;
     Ok(Outcome::done())
@@ -74,8 +77,10 @@ fn plan(context: &Context, endpoint: &Place, from: Option<&Place>) -> Result<Vec
         changes.extend(changed.map(|text| (file, Some(Zeroizing::new(text)))));
     }
     let file = context.paths.at(USERS);
-    if let Some(text) = read(&file)? {
+    if let Some(text) = read(&file)?.filter(|_| !root_kubeconfig::is_ours(&file)) {
         let changed = rules::of_user(&text, endpoint, from);
+        // A link that root has made stays a link.
+        let file = file.canonicalize().unwrap_or(file);
         changes.extend(changed.map(|text| (file, Some(Zeroizing::new(text)))));
     }
     Ok(changes)
