@@ -12,6 +12,7 @@ loadBalancer:
   frontends:
     - {name: https, port: 443, backendPort: 30443, to: workers}
 
+# With roles: [control-plane, worker], a control plane runs workloads too.
 nodes:
   - {name: lb1, address: 10.0.0.10, roles: [load-balancer]}
   - {name: cp1, address: 10.0.1.1, roles: [control-plane], zone: a}
@@ -23,7 +24,7 @@ nodes:
     roles: [worker]
     zone: b
     taints:
-      - {key: dedicated, value: batch, effect: NoSchedule}
+      - dedicated=batch:NoSchedule
 
 kubernetes:
   podSubnet: 10.244.0.0/16

@@ -372,7 +372,9 @@ pub fn joined(facts: &Facts, node: &NodeIntent) -> bool {
     };
     let balancer = known.balancer.known();
     let as_balancer = balancer.is_some_and(|b| b.running && b.current);
-    (!node.member || as_member) && (!node.worker || marks.worker) && (!node.balancer || as_balancer)
+    // A control plane that is also a worker joins only as a control plane.
+    let as_worker = node.member || marks.worker;
+    (!node.member || as_member) && (!node.worker || as_worker) && (!node.balancer || as_balancer)
 }
 
 fn holds_slot(facts: &Facts, node: &NodeName) -> bool {

@@ -59,7 +59,7 @@ pub fn plan() -> PlanResponse {
         refusals: vec![],
         quorum: vec![effect("cp1 votes", 1, 1, 0), effect("cp2 votes", 2, 2, 0)],
         zones: vec![zone("a", 1, false), zone("b", 1, false)],
-        nothing_to_do: false,
+        ..PlanResponse::default()
     }
 }
 
@@ -289,7 +289,7 @@ pub fn operation(state: &str) -> OperationInfo {
         }),
         rejected_etcd_calls: 0,
         membership_held_ms: 5_200,
-        measured: None,
+        ..OperationInfo::default()
     }
 }
 

@@ -14,6 +14,7 @@
 //!   [`shutdown`]: a cluster that stands still; [`drill`]: parts that go down for a while, to see what comes of it; [`storage`]: who is asked before a node is taken down;
 //!   [`dead`]: who tells that a node is dead; [`isolation`]: nodes that stop their own pods; [`purge`]: dead ones that are removed; [`orphans`]: what belongs
 //!   to no node.
+//! - [`pending_settings`]: settings of the file that joined nodes lack.
 //! - [`formed`]: what a coordinator that was restored learns of its clusters.
 //! - [`homes`]: which cluster a node is part of; [`watching`]: tells watchers what is new in the clusters' state; [`watched`]: in an operation.
 //! - [`api`]: what operators may call; [`handle`]: does it; [`plan`], [`status`], [`check`]: their answers, and [`since`] what these take from the loop.
@@ -46,6 +47,7 @@ mod orphans;
 mod pace;
 mod panics;
 mod patience;
+mod pending_settings;
 mod plan;
 mod purge;
 mod reach;

@@ -103,5 +103,6 @@ fn new(shared: &Shared, asked: &Asked<'_>, record: &ClusterRecord) -> OperationR
         membership_held_ms: 0,
         measured: None,
         cancelled_by: None,
+        pending_settings: Vec::new(),
     }
 }

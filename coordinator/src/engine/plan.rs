@@ -11,8 +11,9 @@ use super::observe::{self, Sources};
 use super::records::*;
 use super::shared::Shared;
 use super::tracker::Tracker;
-use super::{view, wants};
-use crate::spec::{Spec, compare, resolve};
+use super::{pending_settings, view, wants};
+use crate::spec::resolve::{self, Examined};
+use crate::spec::{Spec, compare};
 use quorate_planner::facts::Facts;
 use quorate_planner::intent::{Intent, NodeName};
 use quorate_planner::predict;
@@ -22,6 +23,7 @@ use quorate_planner::side;
 use quorate_planner::time::Time;
 use quorate_proto::v1::*;
 use shown::zone_effects;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -34,8 +36,8 @@ pub struct Considered {
     pub intent: Intent,
     pub now: Time,
     pub refusals: Vec<Problem>,
-    /// What the file changes, and the cluster keeps as it is.
-    pub kept: Vec<String>,
+    /// About the file itself.
+    pub warnings: Vec<String>,
 }
 
 pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Problem> {
@@ -54,11 +56,12 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
         intent,
         now,
         refusals,
-        kept,
         ..
     } = &considered;
     let mut warnings = warnings(&record.spec, facts);
-    warnings.extend_from_slice(kept);
+    warnings.extend_from_slice(&considered.warnings);
+    let pending_settings = pending_settings::of(record);
+    warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
     warnings.extend(unfit::warnings(&*shared.artifacts, &record.spec, |node| {
         let name = &node.config.name;
         let known = intent.node(&NodeName(name.clone()))?;
@@ -68,6 +71,7 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
     let outcome = round::next(facts, intent, *now).outcome;
     let stages = predict::unroll(facts, intent, *now);
     let before = facts.members().iter().filter(|m| !m.learner).count();
+    let no_work = considered.unchanged && outcome == Outcome::Settled && !record.unproven;
     Ok(PlanResponse {
         cluster: record.name.clone(),
         revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),
@@ -79,7 +83,9 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
         refusals: refusals.clone(),
         quorum: quorum_effects(before, &stages),
         zones: zone_effects(&record.spec),
-        nothing_to_do: considered.unchanged && outcome == Outcome::Settled && !record.unproven,
+        nothing_to_do: no_work && pending_settings.is_empty(),
+        only_pending_settings: no_work && !pending_settings.is_empty(),
+        pending_settings,
     })
 }
 
@@ -88,15 +94,29 @@ pub fn consider(
     request: &PlanRequest,
 ) -> Result<Result<Considered, Vec<Problem>>, Problem> {
     let attachments: BTreeMap<String, String> = request.attachments.clone().into_iter().collect();
-    let known = |name: &str| {
-        let report = shared.agents.get(name)?.report?;
-        report.host.as_ref()?.addresses.first().cloned()
-    };
-    let spec = match resolve::resolve(&request.file, &attachments, &known) {
-        Ok(spec) => spec,
+    // Read only if a node has no address in the file.
+    let stored = LazyCell::new(|| stored_addresses(shared, &request.file));
+    let known = |name: &str| default_address(shared, &stored, name);
+    let Examined {
+        spec,
+        mistakes,
+        mut warnings,
+        documents_as_written,
+    } = match resolve::examine(&request.file, &attachments, &known) {
+        Ok(examined) => examined,
         Err(problems) => return Ok(Err(problems)),
     };
     let existing = shared.cluster(&spec.cluster.name)?;
+    // A running cluster stays manageable with the documents that an earlier release accepted for it.
+    let accepted = existing.as_ref().is_some_and(|old| {
+        let same = [&documents_as_written, &spec.cluster.kubeadm_documents];
+        old.founder.is_some() && same.contains(&&old.spec.cluster.kubeadm_documents)
+    });
+    if !mistakes.is_empty() && !accepted {
+        return Ok(Err(mistakes));
+    }
+    let tolerated = mistakes.iter();
+    warnings.extend(tolerated.map(|it| format!("{} ({}); {}", it.what, it.r#where, it.next)));
     if let Some(old) = &existing
         && let Some(busy) = refuse::under_way(old)
     {
@@ -108,14 +128,19 @@ pub fn consider(
     let mut refusals = formed
         .map(|old| compare::refusals(&old.spec, &spec))
         .unwrap_or_default();
-    let kept = formed.map(|old| compare::warnings(&old.spec, &spec));
-    let unchanged = existing.as_ref().is_some_and(|old| old.spec == spec);
+    let unchanged = existing.as_ref().is_some_and(|old| {
+        let mut stored = old.spec.clone();
+        if stored.cluster.kubeadm_documents == documents_as_written {
+            stored.cluster.kubeadm_documents = spec.cluster.kubeadm_documents.clone();
+        }
+        stored == spec
+    });
     let known_nodes: BTreeSet<String> = existing
         .iter()
         .flat_map(|old| old.spec.nodes.iter().map(|node| node.config.name.clone()))
         .collect();
     refusals.extend(taken_nodes(shared, &spec));
-    let record = match existing {
+    let mut record = match existing.clone() {
         Some(old) => ClusterRecord { spec, ..old },
         None => new_record(shared, spec),
     };
@@ -123,6 +148,9 @@ pub fn consider(
     let now = Time(shared.now_ms());
     let facts = current_facts(shared, &record, &intent, now)?;
     refusals.extend(unreachable(&facts, &record.spec, &known_nodes));
+    if let Some(old) = &existing {
+        record.in_effect = pending_settings::after_apply(old, &record.spec, &facts);
+    }
     Ok(Ok(Considered {
         record,
         unchanged,
@@ -130,8 +158,34 @@ pub fn consider(
         intent,
         now,
         refusals,
-        kept: kept.unwrap_or_default(),
+        warnings,
     }))
+}
+
+/// The address of a node for which the file names none. A node of a formed cluster keeps the one that it has, even if its agent lists
+/// another one first by now.
+fn default_address(
+    shared: &Shared,
+    stored: &BTreeMap<String, String>,
+    node: &str,
+) -> Option<String> {
+    let report = shared.agents.get(node).and_then(|agent| agent.report);
+    let host = report.as_ref().and_then(|report| report.host.as_ref());
+    let reported = host.map_or(&[][..], |host| &host.addresses);
+    let kept = stored.get(node);
+    let kept = kept.filter(|it| reported.is_empty() || reported.contains(it));
+    kept.or(reported.first()).cloned()
+}
+
+/// The addresses of the nodes of the formed cluster that `file` describes.
+fn stored_addresses(shared: &Shared, file: &str) -> BTreeMap<String, String> {
+    let name = crate::spec::file::parse(file).ok().map(|it| it.name);
+    let record = name.and_then(|name| shared.cluster(&name).ok().flatten());
+    let formed = record.iter().filter(|it| it.founder.is_some());
+    let nodes = formed.flat_map(|it| it.spec.nodes.iter().map(|node| &node.config));
+    nodes
+        .map(|it| (it.name.clone(), it.address.clone()))
+        .collect()
 }
 
 fn new_record(shared: &Shared, spec: Spec) -> ClusterRecord {
@@ -163,6 +217,7 @@ fn new_record(shared: &Shared, spec: Spec) -> ClusterRecord {
         stray: None,
         applied: None,
         remembered: BTreeMap::new(),
+        in_effect: pending_settings::InEffect::default(),
     }
 }
 

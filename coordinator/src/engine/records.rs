@@ -1,5 +1,6 @@
 //! What the engine keeps durably. Everything else is observed anew after a restart.
 
+use super::pending_settings::InEffect;
 use crate::spec::Spec;
 use quorate_planner::drill::Drill;
 use quorate_planner::endpoint::{Renewal, Rotation};
@@ -9,7 +10,7 @@ use quorate_planner::orphans::Stray;
 use quorate_planner::recovery::Recovery;
 use quorate_planner::shutdown::Shutdown;
 use quorate_planner::step::StepKind;
-use quorate_proto::v1::{Finding, Measured, Order, Problem};
+use quorate_proto::v1::{Finding, Measured, Order, PendingSettings, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,6 +87,9 @@ pub struct ClusterRecord {
     /// Nodes that left, at this revision, while a member could not be told: what that remembers of their labels is not of a successor.
     #[serde(default)]
     pub remembered: BTreeMap<String, u64>,
+    /// Settings that joined nodes have kept although the file has changed.
+    #[serde(default)]
+    pub in_effect: InEffect,
 }
 
 /// The terms on which nodes stop their own pods when nobody can see them.
@@ -145,6 +149,9 @@ pub struct OperationRecord {
     /// On whose word nothing of it begins any more.
     #[serde(default)]
     pub cancelled_by: Option<String>,
+    /// What the cluster still lacked of its file when this apply was done.
+    #[serde(default)]
+    pub pending_settings: Vec<PendingSettings>,
 }
 
 impl OperationRecord {

@@ -192,10 +192,11 @@ impl ClusterLoop {
             troubles: self.troubles.clone(),
             ..operation.clone()
         };
-        let operation = operation.ended(state, view.now.0);
+        let mut operation = operation.ended(state, view.now.0);
         record.operation = None;
         if operation.kind == super::apply::KIND && state == OperationState::Done {
             record.unproven = false;
+            operation.pending_settings = super::pending_settings::abridged(&record);
         }
         let transaction = Transaction::new()
             .put(Key::operation(&operation.id), &operation)

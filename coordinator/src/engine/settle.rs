@@ -4,6 +4,7 @@
 use super::cluster::ClusterLoop;
 use super::examined;
 use super::observe::Ended;
+use super::pending_settings;
 use super::records::*;
 use super::shared::stored;
 use super::view::Durable;
@@ -270,6 +271,13 @@ impl ClusterLoop {
             | StepKind::CheckStorage
             | StepKind::HandOver
             | StepKind::ApproveServing => {}
+        }
+        let record = changes.record.as_ref().unwrap_or(&view.record);
+        if let Some(in_effect) = pending_settings::after_step(record, &view.intent, pending) {
+            changes.record = Some(ClusterRecord {
+                in_effect,
+                ..record.clone()
+            });
         }
         let seconds = result.duration_ms as f64 / 1000.0;
         self.say(

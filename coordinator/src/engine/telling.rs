@@ -22,6 +22,7 @@ pub fn info(operation: &OperationRecord) -> OperationInfo {
         rejected_etcd_calls: operation.rejected_calls,
         membership_held_ms: operation.membership_held_ms,
         measured: operation.measured.clone(),
+        pending_settings: operation.pending_settings.clone(),
     }
 }
 

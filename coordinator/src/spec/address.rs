@@ -4,9 +4,9 @@ use quorate_pki::Name;
 use quorate_proto::v1::Endpoint;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// `host:port`, `[v6]:port`, or a host alone with the default port.
+/// `host:port`, `[v6]:port`, or a host alone with the default port; also as a URL, the way a kubeconfig has it.
 pub fn parse_endpoint(text: &str, default_port: u16) -> Result<Endpoint, String> {
-    let (host, port) = split(text)?;
+    let (host, port) = split(without_url(text)?)?;
     let port = match port {
         None => default_port,
         Some(port) => port
@@ -19,6 +19,25 @@ pub fn parse_endpoint(text: &str, default_port: u16) -> Result<Endpoint, String>
         host: parse_host(host)?,
         port: port.into(),
     })
+}
+
+/// The host and port of an `https://` URL without a path. Any other text only loses a trailing slash.
+pub fn without_url(text: &str) -> Result<&str, String> {
+    let Some((scheme, rest)) = text.split_once("://") else {
+        return Ok(text.trim_end_matches('/'));
+    };
+    let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
+    if !scheme.eq_ignore_ascii_case("https") {
+        return Err(format!(
+            "'{text}': the cluster is reached over TLS only; write https://{address} or {address}"
+        ));
+    }
+    match path {
+        "" => Ok(address),
+        _ => Err(format!(
+            "'{text}': an endpoint cannot have a path; write {address}"
+        )),
+    }
 }
 
 fn split(text: &str) -> Result<(&str, Option<&str>), String> {
@@ -77,6 +96,12 @@ mod tests {
             ("fd00::1", Some(("fd00::1", 6443))),
             ("[fd00::1]", Some(("fd00::1", 6443))),
             ("[fd00:0::1]:2379", Some(("fd00::1", 2379))),
+            ("https://10.0.0.10:6443", Some(("10.0.0.10", 6443))),
+            ("HTTPS://lb.example/", Some(("lb.example", 6443))),
+            ("https://[fd00::1]:443/", Some(("fd00::1", 443))),
+            ("lb.example:443/", Some(("lb.example", 443))),
+            ("http://lb.example", None),
+            ("https://lb.example/k8s/clusters/a", None),
             ("[fd00::1]x", None),
             ("[fd00::1", None),
             ("10.0.0.1:0", None),

@@ -1,6 +1,8 @@
 //! What a new file may change of the one in force. What it may not is refused, with the command that does it.
 
-use super::{Spec, SpecNode};
+use super::kubeadm::decided;
+use super::{Spec, SpecNode, subnets};
+use quorate_proto::kubeadm::documents::parse;
 use quorate_proto::v1::{ClusterConfig, Distribution, Problem};
 use std::collections::BTreeSet;
 
@@ -75,20 +77,20 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
         ));
     }
     refusals.extend(names(old, new));
-    for (field, a, b) in [
-        ("kubernetes.podSubnet", &old.pod_subnet, &new.pod_subnet),
-        (
-            "kubernetes.serviceSubnet",
-            &old.service_subnet,
-            &new.service_subnet,
-        ),
-        ("kubernetes.dnsDomain", &old.dns_domain, &new.dns_domain),
+    // In a cluster that an earlier release formed, a kubeadm document may have overridden the file's own field.
+    let documents = parse(&old.kubeadm_documents).unwrap_or_default();
+    for (field, stored, wanted) in [
+        ("podSubnet", &old.pod_subnet, &new.pod_subnet),
+        ("serviceSubnet", &old.service_subnet, &new.service_subnet),
+        ("dnsDomain", &old.dns_domain, &new.dns_domain),
     ] {
-        if a != b {
+        let overridden = decided::networking(documents.iter().map(|(kind, it)| (*kind, it)), field);
+        let actual = overridden.as_ref().unwrap_or(stored);
+        if actual != wanted && !subnets::are_same(actual, wanted) {
             refusals.push(fixed(
-                field,
-                a,
-                b,
+                &format!("kubernetes.{field}"),
+                actual,
+                wanted,
                 "keep it; it is fixed when the cluster is formed",
             ));
         }
@@ -99,6 +101,7 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
 /// As the file has it. Load balancers may come and go.
 fn role(spec: &Spec, node: &SpecNode) -> &'static str {
     match (node.config.member, node.config.worker) {
+        (true, true) => "control-plane, worker",
         (true, _) if spec.is_kubeadm() => "control-plane",
         (true, _) => "etcd",
         (false, true) => "worker",
@@ -137,27 +140,6 @@ fn names(old: &ClusterConfig, new: &ClusterConfig) -> Option<Problem> {
             ),
         )
     })
-}
-
-/// What is taken, and holds for nodes that join from now on only.
-pub fn warnings(old: &Spec, new: &Spec) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if old.cluster.kubeadm_documents != new.cluster.kubeadm_documents {
-        warnings.push(
-            "kubernetes.config has changed: nodes that have joined keep what they have; to change them too, one after the other: \
-             quorate node replace NODE, or by kubeadm's own way: \
-             https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-reconfigure/"
-                .to_owned(),
-        );
-    }
-    if old.containerd != new.containerd {
-        warnings.push(
-            "kubernetes.containerd has changed: nodes that have joined keep what they have; to change them too, one after the other: \
-             quorate node replace NODE"
-                .to_owned(),
-        );
-    }
-    warnings
 }
 
 fn fixed(what: &str, old: &str, new: &str, next: &str) -> Problem {

@@ -1,5 +1,9 @@
 //! The YAML as written. Unknown fields are errors: a misspelt field must not be silently without effect.
 
+mod forms;
+#[cfg(test)]
+mod tests;
+
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -174,10 +178,22 @@ pub enum Target {
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// A control plane with its etcd member (kubeadm).
+    #[serde(
+        alias = "master",
+        alias = "controlplane",
+        alias = "control_plane",
+        alias = "controlPlane"
+    )]
     ControlPlane,
+    /// Together with `ControlPlane`: a control plane that also runs workloads.
     Worker,
     /// A member of an etcd cluster of its own.
     Etcd,
+    #[serde(
+        alias = "loadbalancer",
+        alias = "load_balancer",
+        alias = "loadBalancer"
+    )]
     LoadBalancer,
 }
 
@@ -188,12 +204,13 @@ pub struct Node {
     /// The enrolled agent's first address if absent.
     #[serde(default)]
     pub address: Option<String>,
+    #[serde(deserialize_with = "forms::one_or_list")]
     pub roles: Vec<Role>,
     #[serde(default)]
     pub zone: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "forms::labels")]
     pub labels: BTreeMap<String, String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "forms::taints")]
     pub taints: Vec<Taint>,
 }
 
@@ -216,7 +233,7 @@ pub struct Kubernetes {
     #[serde(default)]
     pub dns_domain: Option<String>,
     /// YAML documents of kubeadm, kubelet and kube-proxy, merged over ours by kind.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "forms::documents")]
     pub config: Option<String>,
     #[serde(default)]
     pub config_files: Vec<String>,

@@ -10,10 +10,12 @@ mod nodes;
 #[cfg(test)]
 mod tests;
 
+use super::addon_subnets;
 use super::address;
 use super::dead_nodes;
 use super::file::{self, ClusterFile, DistributionField, Mode};
 use super::images;
+use super::kubeadm::Findings;
 use super::orphans;
 use super::proof;
 use super::snapshots::{self, Snapshots};
@@ -128,11 +130,34 @@ impl SpecNode {
 /// The address of an enrolled agent by its node's name, for nodes whose address the file leaves out.
 pub type KnownAddress<'a> = &'a dyn Fn(&str) -> Option<String>;
 
+/// A file that can be carried out, and what else there is to say about it.
+pub struct Examined {
+    pub spec: Spec,
+    /// Mistakes in the kubeadm documents that earlier releases accepted, so that a running cluster may have them.
+    pub mistakes: Vec<Problem>,
+    pub warnings: Vec<String>,
+    /// The kubeadm documents before they were normalized, which is how earlier releases stored them.
+    pub documents_as_written: Vec<String>,
+}
+
+/// The file of a new cluster, in which every mistake counts.
 pub fn resolve(
     text: &str,
     attachments: &BTreeMap<String, String>,
     known: KnownAddress<'_>,
 ) -> Result<Spec, Vec<Problem>> {
+    let examined = examine(text, attachments, known)?;
+    match examined.mistakes.is_empty() {
+        true => Ok(examined.spec),
+        false => Err(examined.mistakes),
+    }
+}
+
+pub fn examine(
+    text: &str,
+    attachments: &BTreeMap<String, String>,
+    known: KnownAddress<'_>,
+) -> Result<Examined, Vec<Problem>> {
     let parsed = file::parse(text).map_err(|error| {
         vec![
             Problem::new("file-syntax", "the cluster file cannot be read")
@@ -146,13 +171,20 @@ pub fn resolve(
         attachments,
         known,
         problems: Vec::new(),
+        findings: Findings::default(),
     };
-    let spec = resolver.run();
-    if resolver.problems.is_empty() {
-        Ok(spec)
-    } else {
-        Err(resolver.problems)
+    let texts = resolver.document_texts();
+    let spec = resolver.run(&texts);
+    let Findings { mistakes, warnings } = resolver.findings;
+    if !resolver.problems.is_empty() {
+        return Err([resolver.problems, mistakes].concat());
     }
+    Ok(Examined {
+        spec,
+        mistakes,
+        warnings,
+        documents_as_written: texts,
+    })
 }
 
 /// Of a cluster, a node or a front end.
@@ -170,19 +202,25 @@ struct Resolver<'a> {
     attachments: &'a BTreeMap<String, String>,
     known: KnownAddress<'a>,
     problems: Vec<Problem>,
+    findings: Findings,
 }
 
 impl Resolver<'_> {
-    fn run(&mut self) -> Spec {
+    fn run(&mut self, texts: &[String]) -> Spec {
         self.check_name("name", &self.file.name.clone());
         let nodes = self.nodes();
         self.check_topology(&nodes);
         let endpoint = self.endpoint(&nodes);
         self.check_ports(&nodes, &endpoint);
         let kubeadm = self.file.distribution == DistributionField::Kubeadm;
-        let cluster = self.cluster(&nodes, endpoint);
-        self.check_documents(&cluster, &nodes);
+        let documents = self.read_documents(texts);
+        let mut cluster = self.cluster(&nodes, endpoint, texts, &documents);
+        cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         let manifests = self.manifests();
+        if kubeadm {
+            let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet);
+            self.findings.warnings.extend(differing);
+        }
         Spec {
             cluster,
             mode: self.file.load_balancer.mode,

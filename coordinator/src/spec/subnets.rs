@@ -123,6 +123,31 @@ pub fn is_subnets(text: &str) -> bool {
     families(text).is_some()
 }
 
+/// Whether both name the same subnets in the same order, however they are spelled.
+pub fn are_same(one: &str, other: &str) -> bool {
+    let same = |(one, other)| contains(one, other) && contains(other, one);
+    one.split(',').count() == other.split(',').count()
+        && one.split(',').zip(other.split(',')).all(same)
+}
+
+/// Whether one of the comma-separated subnets in `outer` contains the subnet `inner`.
+pub fn contains(outer: &str, inner: &str) -> bool {
+    let parse = |text: &str| {
+        let (address, prefix) = text.trim().split_once('/')?;
+        let address: IpAddr = address.parse().ok()?;
+        let bits = match address {
+            IpAddr::V4(four) => u128::from(four.to_bits()) << 96,
+            IpAddr::V6(six) => six.to_bits(),
+        };
+        Some((Family::of(address), bits, prefix.parse::<u32>().ok()?))
+    };
+    let Some((family, bits, prefix)) = parse(inner) else {
+        return false;
+    };
+    let mut subnets = outer.split(',').filter_map(parse);
+    subnets.any(|it| it.0 == family && it.2 <= prefix && (it.1 ^ bits).leading_zeros() >= it.2)
+}
+
 fn families(text: &str) -> Option<Vec<Family>> {
     let subnets = subnets(text)?.into_iter();
     Some(subnets.map(|(family, _)| family).collect())

@@ -88,12 +88,7 @@ pub struct DropArgs {
 
 /// Port 0: as now.
 fn parse_address(text: &str) -> Result<Endpoint, String> {
-    if let Some((_, rest)) = text.split_once("://") {
-        let address = rest.split('/').next().unwrap_or(rest);
-        return Err(format!(
-            "an address is wanted, not a URL; leave out what is around it: {address}"
-        ));
-    }
+    let text = address::without_url(text)?;
     if text.contains('%') {
         return Err(format!(
             "'{text}' names one machine's network link; name an address that all machines can dial"
@@ -142,6 +137,7 @@ mod tests {
             ("[fd00::2]:6443", "fd00::2", 6443),
             ("[fd00::2:6443]", "fd00::2:6443", 0),
             ("API.example:6443", "api.example", 6443),
+            ("https://api.example:6443/", "api.example", 6443),
         ] {
             let got = parse_address(text).unwrap();
             assert_eq!((got.host.as_str(), got.port), (host, port), "{text}");
@@ -152,8 +148,8 @@ mod tests {
     fn what_is_wrong_is_said() {
         for (text, says) in [
             (
-                "https://api.example:6443/",
-                "leave out what is around it: api.example:6443",
+                "https://api.example:6443/healthz",
+                "cannot have a path; write api.example:6443",
             ),
             ("fd00::2:6443", "write [fd00::2]:6443"),
             ("0.0.0.0", "no address that a machine can dial"),

@@ -227,7 +227,7 @@ mod tests {
             ("endpoint rotate [fd00::2]:6443 --soak 0 --no-wait", true),
             ("endpoint rotate api.example --soak 5m --timeout 1h", true),
             ("endpoint rotate api.example --soak soon", false),
-            ("endpoint rotate https://api.example", false),
+            ("endpoint rotate http://api.example", false),
             ("endpoint rotate api.example -o json", false),
             ("endpoint rotate api.example --dry-run -o json", true),
             ("endpoint drop --cluster prod --without-absent", true),

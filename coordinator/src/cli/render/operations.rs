@@ -84,6 +84,16 @@ pub fn ending(operation: &OperationInfo, look: &Look) -> String {
             return format!("{mark} {cluster}: {kind} is done, after {took}\n");
         }
         let held = duration(Duration::from_millis(operation.membership_held_ms));
+        if !operation.pending_settings.is_empty() {
+            let mark = look.paint(Tone::Warn, "‼");
+            let pending = operation.pending_settings.iter();
+            let lines: String = pending
+                .map(|it| format!("  {}\n", clean(&it.message)))
+                .collect();
+            return format!(
+                "{mark} {cluster}: apply is done after {took} (membership changes: {held}), but the cluster still differs from its file:\n{lines}"
+            );
+        }
         return format!(
             "{mark} {cluster} is as its file says, after {took} (membership changes: {held})\n"
         );

@@ -16,6 +16,14 @@ impl Show for PlanResponse {
         let steps = self.stages.iter().flat_map(|stage| &stage.steps);
         let changes = steps.filter(|step| step.membership_change).count();
         let changes = count(changes, "membership change", "membership changes");
+        if self.only_pending_settings && self.refusals.is_empty() {
+            let mark = look.paint(Tone::Warn, "‼");
+            let name = clean(&self.cluster);
+            let end = format!(
+                "\n{mark} {name} differs from its file in the settings above, which apply does not roll out.\n"
+            );
+            return [heading(self, look), remarks(&self.warnings, &[], look), end].concat();
+        }
         Outline {
             heading: heading(self, look),
             stages: &self.stages,
@@ -284,4 +292,35 @@ fn remarks(warnings: &[String], refusals: &[Problem], look: &Look) -> String {
         out.push_str(&format!("{mark} {}", problem_lines(refusal, "    ", look)));
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::render::operations::ending;
+    use crate::cli::render::tests::LOOK;
+    use crate::cli::samples;
+    use quorate_proto::v1::{OperationInfo, PendingSettings};
+
+    #[test]
+    fn pending_settings_replace_every_claim_that_all_is_done() {
+        let pending = PendingSettings {
+            message: "not in effect on cp1: install.apt".into(),
+            ..PendingSettings::default()
+        };
+        let plan = PlanResponse {
+            warnings: vec![pending.message.clone()],
+            only_pending_settings: true,
+            ..samples::plan()
+        };
+        let operation = OperationInfo {
+            pending_settings: vec![pending.clone()],
+            ..samples::operation("done")
+        };
+        for text in [plan.table(&LOOK), ending(&operation, &LOOK)] {
+            assert!(text.contains(&pending.message), "{text}");
+            assert!(text.contains("differs from its file"), "{text}");
+            assert!(!text.contains('✓'), "{text}");
+        }
+    }
 }

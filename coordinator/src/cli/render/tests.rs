@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-const LOOK: Look = Look {
+pub(super) const LOOK: Look = Look {
     color: false,
     width: Some(100),
     wide: false,

@@ -28,7 +28,7 @@ pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
         return Ok(exit);
     }
     let human = matches!(args.output.output, Format::Table | Format::Wide);
-    if human && !plan.nothing_to_do {
+    if human && !plan.nothing_to_do && !plan.only_pending_settings {
         let file = args.file.file.display().to_string();
         session
             .console
@@ -54,6 +54,10 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
         if let Some(exit) = change::refused(&plan.refusals) {
             console.say(shown.trim_end());
             return Ok(exit);
+        }
+        if plan.only_pending_settings {
+            console.say(shown.trim_end());
+            return Ok(Exit::Ok);
         }
         change::present(console, &shown, &args.change);
         if plan.nothing_to_do {

@@ -17,6 +17,7 @@ use std::time::Duration;
 mod kubernetes;
 mod recalled;
 mod replaced;
+mod settings;
 mod shown;
 mod shut_out;
 

@@ -20,6 +20,7 @@ fn ended(number: usize) -> OperationRecord {
         membership_held_ms: 0,
         measured: None,
         cancelled_by: None,
+        pending_settings: Vec::new(),
     }
 }
 

@@ -1,8 +1,10 @@
 //! What all nodes of the cluster share.
 
+use super::documents::Document;
 use super::{Resolver, SpecNode};
 use crate::spec::address;
-use crate::spec::file::DistributionField;
+use crate::spec::file::{DistributionField, Kubernetes};
+use crate::spec::kubeadm::decided;
 use crate::spec::subnets::{Subnets, is_subnets};
 use crate::spec::words::is_word;
 use quorate_proto::token::is_dns_name;
@@ -10,11 +12,16 @@ use quorate_proto::v1::{ClusterConfig, Distribution, Endpoint};
 use std::net::IpAddr;
 
 impl Resolver<'_> {
-    pub(super) fn cluster(&mut self, nodes: &[SpecNode], endpoint: Endpoint) -> ClusterConfig {
-        self.check_kubernetes();
-        let documents = self.documents();
-        let subnets = self.subnets(nodes, &documents);
-        let kubernetes = &self.file.kubernetes;
+    pub(super) fn cluster(
+        &mut self,
+        nodes: &[SpecNode],
+        endpoint: Endpoint,
+        texts: &[String],
+        documents: &[Document],
+    ) -> ClusterConfig {
+        let kubernetes = &self.with_networking(documents);
+        self.check_kubernetes(kubernetes);
+        let subnets = self.subnets(kubernetes, nodes, texts);
         let distribution = match self.file.distribution {
             DistributionField::Kubeadm => Distribution::Kubeadm,
             DistributionField::Etcd => Distribution::Etcd,
@@ -40,20 +47,41 @@ impl Resolver<'_> {
                 .dns_domain
                 .clone()
                 .unwrap_or_else(|| "cluster.local".into()),
-            kubeadm_documents: documents,
+            kubeadm_documents: texts.to_vec(),
             ignore_preflight_errors: self.file.ignore_preflight_errors.clone(),
             token_ttl: "15m".into(),
         }
     }
 
+    /// The `kubernetes` section with the subnets and the DNS domain that kubeadm will use. A ClusterConfiguration can set them where the
+    /// file does not. If both do and they differ, that is reported with the documents.
+    fn with_networking(&self, documents: &[Document]) -> Kubernetes {
+        let mut kubernetes = self.file.kubernetes.clone();
+        for (field, value) in [
+            ("podSubnet", &mut kubernetes.pod_subnet),
+            ("serviceSubnet", &mut kubernetes.service_subnet),
+            ("dnsDomain", &mut kubernetes.dns_domain),
+        ] {
+            let documents = documents.iter().map(|it| (it.kind, &it.value));
+            let own = value.take().map(|it| it.replace(", ", ","));
+            *value = decided::networking(documents, field).or(own);
+        }
+        kubernetes
+    }
+
     /// An etcd cluster of its own has neither pods nor services.
-    fn subnets(&mut self, nodes: &[SpecNode], documents: &[String]) -> Subnets {
+    fn subnets(
+        &mut self,
+        kubernetes: &Kubernetes,
+        nodes: &[SpecNode],
+        documents: &[String],
+    ) -> Subnets {
         let kubeadm = self.file.distribution == DistributionField::Kubeadm;
         let members = nodes.iter().filter(|node| kubeadm && node.config.member);
         let addresses: Vec<IpAddr> = members
             .filter_map(|node| node.config.address.parse().ok())
             .collect();
-        let subnets = Subnets::new(&self.file.kubernetes, &addresses);
+        let subnets = Subnets::new(kubernetes, &addresses);
         let wrong = subnets.mismatch(&addresses);
         if let Some((field, what)) = wrong.or_else(|| subnets.odd_size(documents)) {
             self.wrong(field, what);
@@ -61,8 +89,7 @@ impl Resolver<'_> {
         subnets
     }
 
-    fn check_kubernetes(&mut self) {
-        let kubernetes = &self.file.kubernetes;
+    fn check_kubernetes(&mut self, kubernetes: &Kubernetes) {
         let subnets = [
             ("kubernetes.podSubnet", &kubernetes.pod_subnet),
             ("kubernetes.serviceSubnet", &kubernetes.service_subnet),
@@ -134,13 +161,13 @@ impl Resolver<'_> {
             ),
             _ => self.wrong(
                 "version",
-                format!("{version:?} is not a version such as v1.33.13"),
+                format!("{version:?} is not a version with all three numbers, such as v1.33.13"),
             ),
         }
         format!("v{}", version.trim_start_matches('v'))
     }
 
-    fn documents(&mut self) -> Vec<String> {
+    pub(super) fn document_texts(&mut self) -> Vec<String> {
         let mut documents: Vec<String> = self.file.kubernetes.config.iter().cloned().collect();
         for path in &self.file.kubernetes.config_files {
             let text = self.attachment("kubernetes.configFiles", path);

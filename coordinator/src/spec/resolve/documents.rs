@@ -2,6 +2,8 @@
 
 use super::{Resolver, SpecNode};
 use crate::spec::file::DistributionField;
+use crate::spec::kubeadm::decided::Decided;
+use crate::spec::kubeadm::{Findings, arguments, convert, schema};
 use quorate_proto::kubeadm::documents::{Kind, kind_of, read};
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
@@ -10,39 +12,114 @@ use serde_json::Value;
 /// kubeadm's default for the kubelet.
 const SYSTEMD: &str = "systemd";
 
+pub(super) struct Document {
+    pub kind: Kind,
+    pub value: Value,
+    as_written: Value,
+    /// The index of its text, and its place in words.
+    text: usize,
+    place: String,
+}
+
 impl Resolver<'_> {
-    pub(super) fn check_documents(&mut self, cluster: &ClusterConfig, nodes: &[SpecNode]) {
+    pub(super) fn read_documents(&mut self, texts: &[String]) -> Vec<Document> {
+        let mut documents = Vec::new();
         if self.file.distribution != DistributionField::Kubeadm {
-            return;
+            return documents;
         }
-        // Names and addresses differ from node to node: what contradicts any of them contradicts one of the first two.
-        let nodes: Vec<&NodeConfig> = nodes
-            .iter()
-            .map(|node| &node.config)
-            .filter(|node| node.member || node.worker)
-            .take(2)
-            .collect();
-        let mut driver = SYSTEMD.to_owned();
-        for (place, text) in self.places().iter().zip(&cluster.kubeadm_documents) {
-            let documents = match read(text) {
-                Ok(documents) => documents,
-                Err(problem) => {
-                    self.problems.push(problem.at(place));
-                    continue;
-                }
-            };
-            for (number, document) in (1..).zip(&documents) {
+        for (text, (place, content)) in self.places().iter().zip(texts).enumerate() {
+            let written = read(content).unwrap_or_else(|problem| {
+                self.problems.push(problem.at(place));
+                Vec::new()
+            });
+            for (number, as_written) in (1..).zip(written) {
                 let place = format!("{place}, document {number}");
-                self.problems
-                    .extend(mistakes(&place, document, cluster, &nodes));
-                if document["kind"] == Kind::Kubelet.name()
-                    && let Some(named) = document["cgroupDriver"].as_str()
-                {
-                    driver = named.to_owned();
+                for value in convert::normalize(as_written.clone()) {
+                    match kind_of(&value) {
+                        Ok(kind) => documents.push(Document {
+                            kind,
+                            value,
+                            as_written: as_written.clone(),
+                            text,
+                            place: place.clone(),
+                        }),
+                        Err(problem) => self.problems.push(problem.at(&place)),
+                    }
                 }
             }
         }
-        self.check_cgroups(&driver);
+        documents
+    }
+
+    /// Returns the texts for the agents. A text in which nothing had to change stays as it was written.
+    pub(super) fn check_documents(
+        &mut self,
+        mut documents: Vec<Document>,
+        cluster: &ClusterConfig,
+        nodes: &[SpecNode],
+    ) -> Vec<String> {
+        let mut texts = cluster.kubeadm_documents.clone();
+        if self.file.distribution != DistributionField::Kubeadm {
+            return texts;
+        }
+        let nodes = nodes.iter().map(|node| &node.config);
+        let nodes: Vec<&NodeConfig> = nodes.filter(|node| node.member || node.worker).collect();
+        let own = self.own_fields(cluster);
+        let decided = Decided {
+            cluster: &own,
+            nodes: &nodes,
+        };
+        for document in &mut documents {
+            self.check_document(document, &decided);
+        }
+        let kubelets = documents.iter().filter(|it| it.kind == Kind::Kubelet);
+        let mut drivers = kubelets.filter_map(|it| it.value["cgroupDriver"].as_str());
+        self.check_cgroups(drivers.next_back().unwrap_or(SYSTEMD));
+        for of_text in documents.chunk_by(|one, other| one.text == other.text) {
+            if of_text.iter().any(|it| it.value != it.as_written) {
+                let json = of_text.iter().map(|it| format!("{}\n", it.value));
+                texts[of_text[0].text] = json.collect::<Vec<_>>().join("---\n");
+            }
+        }
+        texts
+    }
+
+    /// The cluster with the file's own networking fields, where it has them, in place of the documents'.
+    fn own_fields(&self, cluster: &ClusterConfig) -> ClusterConfig {
+        let own = &self.file.kubernetes;
+        let or = |own: &Option<String>, other: &String| own.as_ref().unwrap_or(other).clone();
+        ClusterConfig {
+            pod_subnet: or(&own.pod_subnet, &cluster.pod_subnet),
+            service_subnet: or(&own.service_subnet, &cluster.service_subnet),
+            dns_domain: or(&own.dns_domain, &cluster.dns_domain),
+            ..cluster.clone()
+        }
+    }
+
+    fn check_document(&mut self, document: &mut Document, decided: &Decided<'_>) {
+        let (kind, cluster) = (document.kind, decided.cluster);
+        let mut found = Findings::default();
+        schema::check(kind, &document.value, &cluster.version, &mut found);
+        arguments::check(kind, &document.value, &mut found);
+        decided.apply(kind, &mut document.value, &mut found);
+        let placed = |problem: Problem| {
+            let place = format!("{}, {}", document.place, problem.r#where);
+            problem.at(place)
+        };
+        // What an agent would refuse is never tolerated. Names and addresses of nodes are gone by now, so one node stands for all.
+        let node = decided.nodes.first();
+        let ours = node.map(|node| ours::document(kind, cluster, node));
+        for refused in guard::check(kind, &ours.unwrap_or_default(), &document.value) {
+            let known = found
+                .mistakes
+                .iter()
+                .position(|it| it.r#where == refused.r#where);
+            let problem = known.map_or(refused, |at| found.mistakes.remove(at));
+            self.problems.push(placed(problem));
+        }
+        let mistakes = found.mistakes.into_iter().map(placed);
+        self.findings.mistakes.extend(mistakes);
+        self.findings.warnings.extend(found.warnings);
     }
 
     /// Where each text of documents stands, in their order.
@@ -69,110 +146,5 @@ impl Resolver<'_> {
     }
 }
 
-fn mistakes(
-    place: &str,
-    document: &Value,
-    cluster: &ClusterConfig,
-    nodes: &[&NodeConfig],
-) -> Vec<Problem> {
-    let kind = match kind_of(document) {
-        Ok(kind) => kind,
-        Err(problem) => return vec![problem.at(place)],
-    };
-    let mut found: Vec<Problem> = Vec::new();
-    for node in nodes {
-        for problem in guard::check(kind, &ours::document(kind, cluster, node), document) {
-            let at = format!("{place}, {}", problem.r#where);
-            if !found.iter().any(|known| known.r#where == at) {
-                found.push(problem.at(at));
-            }
-        }
-    }
-    found
-}
-
 #[cfg(test)]
-mod tests {
-    use crate::spec::resolve::resolve;
-    use quorate_proto::v1::Problem;
-    use serde_json::json;
-    use std::collections::BTreeMap;
-
-    const KUBEADM: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
-    const KUBELET: &str = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n";
-
-    /// With this text inside the file, and beside it.
-    fn problems(inline: &str, beside: &str, containerd: serde_json::Value) -> Vec<Problem> {
-        let file = json!({
-            "name": "prod", "distribution": "kubeadm", "version": "v1.33.13", "endpoint": "lb.example:6443",
-            "nodes": [
-                {"name": "cp1", "address": "10.0.0.1", "roles": ["control-plane"]},
-                {"name": "w1", "address": "10.0.0.2", "roles": ["worker"]},
-            ],
-            "kubernetes": {"config": inline, "configFiles": ["own.yaml"], "containerd": containerd},
-        });
-        let attachments = BTreeMap::from([("own.yaml".to_owned(), beside.to_owned())]);
-        let resolved = resolve(&file.to_string(), &attachments, &|_| None);
-        resolved.err().unwrap_or_default()
-    }
-
-    fn places(inline: &str, beside: &str) -> Vec<String> {
-        let problems = problems(inline, beside, json!({}));
-        problems.into_iter().map(|it| it.r#where).collect()
-    }
-
-    #[test]
-    fn every_mistake_is_told_with_its_place() {
-        const CONFIG: &str = "cluster file, kubernetes.config";
-        let cluster = |more: &str| format!("{KUBEADM}ClusterConfiguration\n{more}\n");
-        let init = |more: &str| format!("{KUBEADM}InitConfiguration\n{more}\n");
-        for (text, expected) in [
-            (cluster("controlPlaneEndpoint: lb.example:6443"), vec![]),
-            (cluster("networking: {dnsDomain: x.local}"), vec![]),
-            ("---\n---\n".to_owned(), vec![]),
-            ("a: [".to_owned(), vec![String::new()]),
-            ("kind: Pod".to_owned(), vec![", document 1".to_owned()]),
-            (
-                format!(
-                    "{KUBELET}---\napiVersion: kubeadm.k8s.io/v1beta3\nkind: ClusterConfiguration\n"
-                ),
-                vec![", document 2".to_owned()],
-            ),
-            (
-                cluster("controlPlaneEndpoint: other:6443\nkubernetesVersion: v1.34.0"),
-                vec![
-                    ", document 1, ClusterConfiguration controlPlaneEndpoint".to_owned(),
-                    ", document 1, ClusterConfiguration kubernetesVersion".to_owned(),
-                ],
-            ),
-            // Right for one node, and so wrong for the other.
-            (
-                init("nodeRegistration: {name: cp1}"),
-                vec![", document 1, InitConfiguration nodeRegistration.name".to_owned()],
-            ),
-        ] {
-            let expected: Vec<String> = expected.iter().map(|it| format!("{CONFIG}{it}")).collect();
-            assert_eq!(places(&text, ""), expected, "{text}");
-        }
-        let beside = places("", "kind: Pod");
-        assert_eq!(
-            beside,
-            ["cluster file, kubernetes.configFiles, own.yaml, document 1"]
-        );
-    }
-
-    #[test]
-    fn both_sides_make_control_groups_the_same_way() {
-        let cgroupfs = format!("{KUBELET}cgroupDriver: cgroupfs\n");
-        for (inline, containerd, right) in [
-            ("", json!({}), true),
-            ("", json!({"systemdCgroup": false}), false),
-            (&*cgroupfs, json!({}), false),
-            (&*cgroupfs, json!({"systemdCgroup": false}), true),
-            (&*cgroupfs, json!({"dropIns": {"own": "own.yaml"}}), true),
-        ] {
-            let found = problems(inline, "", containerd.clone());
-            assert_eq!(found.is_empty(), right, "{inline} {containerd}: {found:?}");
-        }
-    }
-}
+mod tests;

@@ -93,7 +93,9 @@ impl Resolver<'_> {
                 has(Role::ControlPlane) || has(Role::Worker),
             )
         } else {
-            (has(Role::ControlPlane), has(Role::Etcd))
+            // Every control plane runs etcd; files from other installers list both roles.
+            let member = has(Role::ControlPlane);
+            (member, has(Role::Etcd) && !member)
         };
         if node.roles.is_empty() {
             self.wrong(field, "no role");
@@ -108,9 +110,6 @@ impl Resolver<'_> {
                 field,
                 format!("a role that this distribution has not; it has: {known}"),
             );
-        }
-        if has(Role::ControlPlane) && has(Role::Worker) {
-            self.wrong(field, "both control-plane and worker; to run pods on a control plane remove its taint by kubernetes.config");
         }
         (member, has(Role::Worker), has(Role::LoadBalancer))
     }

@@ -1,0 +1,259 @@
+//! Settings of the cluster file that have not reached the running cluster (pure).
+//!
+//! The install step and kubeadm apply their settings once, when a node joins. When `apply` changes such a setting, the cluster's record
+//! keeps what each joined node still has. The difference to the file is reported until the file changes back or the node joins again.
+
+use super::records::{ClusterRecord, OrderRecord};
+use crate::spec::Spec;
+use crate::spec::settings::{self, Settings};
+use quorate_planner::facts::Facts;
+use quorate_planner::intent::{Intent, NodeName};
+use quorate_planner::step::StepKind;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{NodeConfig, PendingSettings};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Names of nodes or settings in one message.
+const NAMED: usize = 20;
+/// Nodes that the record of an operation lists: hundreds of these records are kept.
+const NODES_KEPT: usize = 100;
+
+/// The settings in effect where they differ from the file's. Empty until such a setting changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InEffect {
+    install: Groups,
+    kubeadm: Groups,
+    /// The documents from which the bootstrap made the cluster's own objects, such as the kubelet's and kube-proxy's ConfigMaps.
+    bootstrap: Option<Settings>,
+    /// The documents changed before the bootstrap had made these objects.
+    bootstrapping: bool,
+}
+
+/// Nodes, grouped by the settings that they have. A node in no group has the file's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Groups(Vec<(Settings, BTreeSet<String>)>);
+
+impl Groups {
+    fn of(&self, node: &str) -> Option<&Settings> {
+        let group = self.0.iter().find(|(_, nodes)| nodes.contains(node));
+        group.map(|(settings, _)| settings)
+    }
+
+    fn remove(&mut self, node: &str) {
+        self.0.retain_mut(|(_, nodes)| {
+            nodes.remove(node);
+            !nodes.is_empty()
+        });
+    }
+
+    fn add(&mut self, node: &str, settings: &Settings) {
+        match self.0.iter_mut().find(|(of, _)| of == settings) {
+            Some((_, nodes)) => drop(nodes.insert(node.to_owned())),
+            None => self.0.push((settings.clone(), [node.to_owned()].into())),
+        }
+    }
+
+    /// The groups of the `joined` nodes after the file has changed from `old` to `new`.
+    fn changed(&self, joined: &[&str], old: &Settings, new: &Settings) -> Groups {
+        let mut groups = Groups::default();
+        for node in joined {
+            let has = self.of(node).unwrap_or(old);
+            if has != new {
+                groups.add(node, has);
+            }
+        }
+        groups
+    }
+}
+
+/// What is in effect once `new` has replaced the file of `old`.
+pub fn after_apply(old: &ClusterRecord, new: &Spec, facts: &Facts) -> InEffect {
+    let Some(founder) = &old.founder else {
+        return InEffect::default();
+    };
+    let before = &old.in_effect;
+    let nodes = old.spec.nodes.iter().map(|node| &node.config);
+    let joined = nodes.filter(|node| may_have_joined(facts, node));
+    let joined: Vec<&str> = joined.map(|node| node.name.as_str()).collect();
+    let documents = |spec: &Spec| settings::of_documents(&spec.cluster.kubeadm_documents);
+    let (old_documents, new_documents) = (documents(&old.spec), documents(new));
+    let marks = facts.node(&NodeName(founder.clone())).marks.known();
+    let bootstrapping =
+        marks.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.founded));
+    let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
+    let differs = *bootstrap != new_documents;
+    InEffect {
+        install: before.install.changed(
+            &joined,
+            &settings::of_install(&old.spec),
+            &settings::of_install(new),
+        ),
+        kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
+        bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
+        bootstrapping: bootstrapping && (differs || before.bootstrapping),
+    }
+}
+
+/// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
+fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
+    let name = NodeName(node.name.clone());
+    let last_steps = [StepKind::Finish, StepKind::JoinWorker];
+    let joins = last_steps.iter().any(|it| facts.is_running(*it, &name));
+    let marks = facts.node(&name).marks.known();
+    let balancer_only = !node.member && !node.worker;
+    joins || marks.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
+}
+
+/// What is in effect after `done` has succeeded, if that changes it.
+pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -> Option<InEffect> {
+    let joins = matches!(done.step, StepKind::Finish | StepKind::JoinWorker);
+    let relevant = joins || matches!(done.step, StepKind::Install | StepKind::Found);
+    if !relevant || record.in_effect == InEffect::default() {
+        return None;
+    }
+    let node = &done.subject;
+    let mut after = record.in_effect.clone();
+    if let Some(Action::Install(install)) = &done.order.action {
+        let wanted = &intent.node(&NodeName(node.clone()))?.wants.install;
+        if install.digest == wanted.0 {
+            after.install.remove(node);
+        }
+    } else if joins {
+        // The order may be older than the file.
+        let used = &done.order.cluster.as_ref()?.kubeadm_documents;
+        let outdated = *used != record.spec.cluster.kubeadm_documents;
+        let outdated = outdated.then(|| settings::of_documents(used));
+        after.kubeadm.remove(node);
+        if let Some(used) = &outdated {
+            after.kubeadm.add(node, used);
+        }
+        if after.bootstrapping && record.founder.as_ref() == Some(node) {
+            after.bootstrapping = false;
+            after.bootstrap = outdated;
+        }
+    } else {
+        after.bootstrap = None;
+        after.bootstrapping = true;
+    }
+    (after != record.in_effect).then_some(after)
+}
+
+/// How a setting can still reach the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Remedy {
+    ReplaceNodes,
+    KubeletConfigMap,
+    ClusterObjects,
+}
+
+/// The settings of the record's file that the cluster lacks, one entry for each set of nodes.
+pub fn of(record: &ClusterRecord) -> Vec<PendingSettings> {
+    let (spec, in_effect) = (&record.spec, &record.in_effect);
+    let install = settings::of_install(spec);
+    let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
+    let mut lacking: BTreeMap<(Remedy, &str), Vec<&str>> = BTreeMap::new();
+    for (groups, wanted) in [
+        (&in_effect.install, &install),
+        (&in_effect.kubeadm, &documents),
+    ] {
+        for (has, nodes) in &groups.0 {
+            for setting in settings::differences(has, wanted) {
+                let nodes = nodes.iter().filter_map(|name| spec.node(name));
+                for node in nodes.filter(|node| is_applied_on(setting, &node.config)) {
+                    let key = (Remedy::ReplaceNodes, setting);
+                    lacking.entry(key).or_default().push(&node.config.name);
+                }
+            }
+        }
+    }
+    let bootstrap = in_effect.bootstrap.as_ref().unwrap_or(&documents);
+    for setting in settings::differences(bootstrap, &documents) {
+        if is_cluster_wide(setting) {
+            lacking.insert((Remedy::ClusterObjects, setting), Vec::new());
+        } else if setting.starts_with("KubeletConfiguration.") {
+            let nodes = spec.nodes.iter().map(|node| &node.config);
+            for worker in nodes.filter(|node| node.worker && !node.member) {
+                let key = (Remedy::KubeletConfigMap, setting);
+                lacking.entry(key).or_default().push(&worker.name);
+            }
+        }
+    }
+    let mut by_nodes: BTreeMap<(Remedy, Vec<&str>), Vec<&str>> = BTreeMap::new();
+    for ((remedy, setting), mut nodes) in lacking {
+        nodes.sort_unstable();
+        by_nodes.entry((remedy, nodes)).or_default().push(setting);
+    }
+    let entries = by_nodes.into_iter();
+    let entries = entries.map(|((remedy, nodes), settings)| entry(remedy, &settings, &nodes));
+    entries.collect()
+}
+
+/// The same for the record of an operation.
+pub fn abridged(record: &ClusterRecord) -> Vec<PendingSettings> {
+    let mut pending = of(record);
+    for entry in &mut pending {
+        entry.nodes.truncate(NODES_KEPT);
+    }
+    pending
+}
+
+/// Whether a node takes this setting from the file when it joins.
+fn is_applied_on(setting: &str, node: &NodeConfig) -> bool {
+    match setting.split('.').next().unwrap_or_default() {
+        "install" => true,
+        "kubernetes" => node.member || node.worker,
+        "JoinConfiguration" => node.worker && !node.member,
+        _ if setting == IMAGE_REPOSITORY => node.member,
+        _ => node.member && !is_cluster_wide(setting),
+    }
+}
+
+/// Names the images of control planes, CoreDNS and kube-proxy alike.
+const IMAGE_REPOSITORY: &str = "ClusterConfiguration.imageRepository";
+
+fn is_cluster_wide(setting: &str) -> bool {
+    const PREFIXES: [&str; 5] = [
+        "KubeProxyConfiguration.",
+        "ClusterConfiguration.dns.",
+        "ClusterConfiguration.proxy.",
+        "InitConfiguration.bootstrapTokens",
+        IMAGE_REPOSITORY,
+    ];
+    PREFIXES.iter().any(|prefix| setting.starts_with(prefix))
+}
+
+fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
+    let (place, next) = match remedy {
+        Remedy::ReplaceNodes => (
+            listed(nodes),
+            "A node keeps the settings that it joined with. Replace these nodes one at a time (quorate node replace NODE), or change the \
+             file back",
+        ),
+        Remedy::KubeletConfigMap => (
+            listed(nodes),
+            "Workers, also new ones, take kubelet settings from the ConfigMap kube-system/kubelet-config, which quorate writes only at \
+             bootstrap. Change the file back; for new workers, JoinConfiguration can carry kubelet arguments or patches",
+        ),
+        Remedy::ClusterObjects => (
+            "any node".to_owned(),
+            "quorate sets up kube-proxy, CoreDNS and bootstrap tokens only at bootstrap. Change the file back, and edit them with kubectl",
+        ),
+    };
+    let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
+    PendingSettings {
+        message: format!("not in effect on {place}: {}. {next}", listed(settings)),
+        settings: owned(settings),
+        nodes: owned(nodes),
+    }
+}
+
+fn listed(names: &[&str]) -> String {
+    match names.split_at_checked(NAMED) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        Some(_) | None => names.join(", "),
+    }
+}

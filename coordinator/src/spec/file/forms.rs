@@ -1,0 +1,97 @@
+//! Fields of the cluster file that can be written in more than one form.
+
+use super::Taint;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+
+/// `[worker]`, or just `worker`.
+pub fn one_or_list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+) -> Result<Vec<T>, D::Error> {
+    struct OneOrList<T>(PhantomData<T>);
+
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for OneOrList<T> {
+        type Value = Vec<T>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a word or a list of words")
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<Vec<T>, E> {
+            let words = text.split(',').map(str::trim);
+            words
+                .map(|word| T::deserialize(word.into_deserializer()))
+                .collect()
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Vec<T>, A::Error> {
+            Vec::deserialize(SeqAccessDeserializer::new(list))
+        }
+    }
+
+    from.deserialize_any(OneOrList(PhantomData))
+}
+
+/// A label without a value, such as `node-role.kubernetes.io/worker:`, has the empty value.
+pub fn labels<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let labels = BTreeMap::<String, Option<String>>::deserialize(from)?.into_iter();
+    Ok(labels
+        .map(|(key, value)| (key, value.unwrap_or_default()))
+        .collect())
+}
+
+/// Each taint is a map, or `key=value:Effect` as kubectl takes it.
+pub fn taints<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Taint>, D::Error> {
+    struct Either(Taint);
+    struct TextOrMap;
+
+    impl<'de> Deserialize<'de> for Either {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            from.deserialize_any(TextOrMap).map(Either)
+        }
+    }
+
+    impl<'de> Visitor<'de> for TextOrMap {
+        type Value = Taint;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a taint such as key=value:NoSchedule, or a map of key, value and effect")
+        }
+
+        // What is missing stays empty, and is reported with the node's other mistakes.
+        fn visit_str<E: Error>(self, text: &str) -> Result<Taint, E> {
+            let (pair, effect) = text.rsplit_once(':').unwrap_or((text, ""));
+            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Ok(Taint {
+                key: key.to_owned(),
+                value: value.to_owned(),
+                effect: effect.to_owned(),
+            })
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Taint, A::Error> {
+            Taint::deserialize(MapAccessDeserializer::new(map))
+        }
+    }
+
+    let taints = Vec::<Either>::deserialize(from)?.into_iter();
+    Ok(taints.map(|it| it.0).collect())
+}
+
+/// A text of YAML documents, or one document or a list of them written as YAML of the cluster file itself.
+pub fn documents<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    let text = |document: &Value| match document.as_str() {
+        Some(text) => text.to_owned(),
+        None => document.to_string(),
+    };
+    let value = Option::<Value>::deserialize(from)?;
+    Ok(value.map(|value| match value.as_array() {
+        Some(list) => list.iter().map(text).collect::<Vec<_>>().join("\n---\n"),
+        None => text(&value),
+    }))
+}

@@ -1,0 +1,76 @@
+use crate::spec::Spec;
+use crate::spec::resolve::resolve;
+use std::collections::BTreeMap;
+
+const FILE: &str = "name: prod
+distribution: kubeadm
+version: v1.33.4
+endpoint: 10.0.0.10:6443
+nodes:
+  - name: cp1
+    address: 10.0.0.1
+    roles: [control-plane]
+    zone: '1'
+    labels: {rack: '07', ssd: 'true', tier: '1.10', role: ''}
+    taints: [{key: a, value: '1', effect: NoSchedule}, {key: example.org/b, effect: NoExecute}]
+kubernetes:
+  podSubnet: 10.244.0.0/16,fd00:1::/56
+";
+
+fn spec(text: &str) -> Spec {
+    resolve(text, &BTreeMap::new(), &|_| None).unwrap_or_else(|it| panic!("{text}: {it:?}"))
+}
+
+#[test]
+fn ordinary_forms_mean_the_same() {
+    for (plain, other) in [
+        ("v1.33.4", "1.33.4"),
+        ("10.0.0.10:6443", "https://10.0.0.10:6443/"),
+        ("[control-plane]", "[master]"),
+        ("[control-plane]", "control-plane"),
+        ("[control-plane]", "[controlplane, etcd]"),
+        ("'", ""),
+        (
+            "{key: a, value: '1', effect: NoSchedule}",
+            "\"a=1:NoSchedule\"",
+        ),
+        (
+            "{key: example.org/b, effect: NoExecute}",
+            "example.org/b:NoExecute",
+        ),
+        ("/16,", "/16, "),
+        ("name: prod", "\u{feff}name: prod"),
+        ("name: prod", "---\nname: prod"),
+        ("/56\n", "/56\n---\n"),
+        (
+            "/56\n",
+            "/56\n  config:\n  addons:\n  containerd:\ninstall:\nloadBalancer:\n",
+        ),
+        ("\n", "\r\n"),
+    ] {
+        assert!(FILE.contains(plain), "{plain}");
+        assert_eq!(spec(&FILE.replace(plain, other)), spec(FILE), "{other:?}");
+    }
+}
+
+#[test]
+fn a_control_plane_that_is_a_worker_gets_the_workers_traffic() {
+    let frontend = "loadBalancer: {frontends: [{name: web, port: 80, to: workers}]}\n";
+    let spec = spec(&(FILE.replace("[control-plane]", "[control-plane, worker]") + frontend));
+    let node = &spec.nodes[0].config;
+    assert!(node.member && spec.frontends[0].leads_to(node));
+}
+
+#[test]
+fn documents_can_be_written_as_yaml_of_the_file() {
+    const KUBELET: &str =
+        "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 50}";
+    let settings = |config: &str| {
+        let spec = spec(&format!("{FILE}  config: {config}\n"));
+        crate::spec::settings::of_documents(&spec.cluster.kubeadm_documents)
+    };
+    let as_text = settings(&format!("|\n    {KUBELET}"));
+    assert_eq!(as_text.len(), 1);
+    assert_eq!(settings(KUBELET), as_text);
+    assert_eq!(settings(&format!("[{KUBELET}, {KUBELET}]")), as_text);
+}

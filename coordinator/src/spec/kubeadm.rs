@@ -1,0 +1,75 @@
+//! The user's kubeadm, kubelet and kube-proxy documents (pure).
+//!
+//! The coordinator checks and normalizes them when it reads a cluster file. Agents of every release then get v1beta4 documents that they
+//! accept, and a stored cluster is never judged again by rules that are newer than its file.
+//!
+//! - [`convert`]: v1beta3 and empty values.
+//! - [`schema`]: field names and types.
+//! - [`arguments`]: command-line arguments that keep a component from running.
+//! - [`decided`]: settings that the cluster file's own fields decide.
+
+pub mod arguments;
+pub mod convert;
+pub mod decided;
+pub mod schema;
+
+use quorate_proto::kubeadm::documents::Kind;
+use quorate_proto::v1::Problem;
+use serde_json::Value;
+
+/// What the checks found in one document. The place of each problem is `KIND FIELD`.
+#[derive(Debug, Default)]
+pub struct Findings {
+    pub mistakes: Vec<Problem>,
+    pub warnings: Vec<String>,
+}
+
+impl Findings {
+    fn mistake(&mut self, kind: Kind, field: &str, what: &str, next: impl Into<String>) {
+        let problem = Problem::new("kubeadm-documents", format!("{field} {what}"));
+        let place = format!("{} {field}", kind.name());
+        self.mistakes.push(problem.at(place).next(next));
+    }
+
+    fn warn(&mut self, kind: Kind, field: &str, what: &str) {
+        self.warnings
+            .push(format!("{} {field} {what}", kind.name()));
+    }
+}
+
+/// The lists of `{name, value}` arguments in a document of this kind, as JSON pointers.
+fn argument_lists(kind: Kind) -> &'static [&'static str] {
+    match kind {
+        Kind::Cluster => &[API_SERVER, CONTROLLERS, "/scheduler/extraArgs", ETCD],
+        Kind::Init | Kind::Join => &[KUBELET],
+        Kind::Kubelet | Kind::KubeProxy => &[],
+    }
+}
+
+const API_SERVER: &str = "/apiServer/extraArgs";
+const CONTROLLERS: &str = "/controllerManager/extraArgs";
+const ETCD: &str = "/etcd/local/extraArgs";
+const KUBELET: &str = "/nodeRegistration/kubeletExtraArgs";
+
+/// A JSON pointer as users write a field: `apiServer.extraArgs`.
+fn dotted(pointer: &str) -> String {
+    pointer.trim_start_matches('/').replace('/', ".")
+}
+
+/// Removes the field at a JSON pointer and returns its value.
+fn take(document: &mut Value, pointer: &str) -> Option<Value> {
+    let (parent, name) = pointer.rsplit_once('/')?;
+    document.pointer_mut(parent)?.as_object_mut()?.remove(name)
+}
+
+/// A scalar as it would stand on a command line.
+fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// The minor number of a version such as `v1.33.4`.
+fn minor(version: &str) -> Option<u32> {
+    version.split('.').nth(1)?.parse().ok()
+}

@@ -1,0 +1,84 @@
+//! Command-line arguments that kubeadm accepts and that keep a component from running.
+
+use super::{API_SERVER, Findings, KUBELET, argument_lists, dotted, text};
+use quorate_proto::kubeadm::documents::Kind;
+use serde_json::Value;
+
+const ANONYMOUS_PATHS: &str = "remove it, and limit anonymous requests to the paths that need them: pass authentication-config with an \
+    AuthenticationConfiguration whose anonymous.conditions list /livez, /readyz, /healthz and \
+    /api/v1/namespaces/kube-public/configmaps/cluster-info (Kubernetes 1.32 or later; see `man quorate-cluster-file`)";
+
+pub fn check(kind: Kind, document: &Value, findings: &mut Findings) {
+    for list in argument_lists(kind) {
+        let arguments = document.pointer(list).and_then(Value::as_array);
+        for argument in arguments.into_iter().flatten() {
+            if let Some(name) = argument["name"].as_str()
+                && let Some((what, next)) = mistake(list, name, &text(&argument["value"]))
+            {
+                findings.mistake(kind, &format!("{}.{name}", dotted(list)), &what, next);
+            }
+        }
+    }
+}
+
+/// What is wrong with one argument, and the next step.
+fn mistake(list: &str, name: &str, value: &str) -> Option<(String, String)> {
+    if name.starts_with('-') || name.contains(['=', ' ']) {
+        let bare = name.trim_start_matches('-');
+        let (bare, value) = bare.split_once(['=', ' ']).unwrap_or((bare, value));
+        return Some((
+            "is not a bare argument name: kubeadm adds the dashes and the = itself".to_owned(),
+            format!("write it as {{name: {bare}, value: {value:?}}}"),
+        ));
+    }
+    match (list, name) {
+        (API_SERVER, "anonymous-auth") if is_false(value) => Some((
+            "cannot be false: the API server's probes, load balancer health checks and joining workers all send anonymous requests, \
+             so the kubelet would restart the API server again and again"
+                .to_owned(),
+            ANONYMOUS_PATHS.to_owned(),
+        )),
+        (KUBELET, "node-labels") => {
+            let keys = value.split(',').filter_map(|it| it.split('=').next());
+            let refused: Vec<&str> = keys.map(str::trim).filter(|it| !may_set(it)).collect();
+            (!refused.is_empty()).then(|| {
+                let refused = refused.join(", ");
+                (
+                    format!("has {refused}, which a kubelet may not set on its own node: it would not start"),
+                    "move the label to nodes[].labels in the cluster file".to_owned(),
+                )
+            })
+        }
+        _ => None,
+    }
+}
+
+/// The spellings that Go's flags accept.
+fn is_false(value: &str) -> bool {
+    matches!(value.to_lowercase().as_str(), "false" | "f" | "0")
+}
+
+/// Under kubernetes.io and k8s.io a kubelet may set only a few labels.
+fn may_set(key: &str) -> bool {
+    const ALLOWED: [&str; 10] = [
+        "kubernetes.io/hostname",
+        "kubernetes.io/os",
+        "kubernetes.io/arch",
+        "topology.kubernetes.io/zone",
+        "topology.kubernetes.io/region",
+        "beta.kubernetes.io/os",
+        "beta.kubernetes.io/arch",
+        "beta.kubernetes.io/instance-type",
+        "failure-domain.beta.kubernetes.io/zone",
+        "failure-domain.beta.kubernetes.io/region",
+    ];
+    let prefix = key.split_once('/').map_or("", |(prefix, _)| prefix);
+    let under = |domain: &str| {
+        let rest = prefix.strip_suffix(domain);
+        rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    !(under("kubernetes.io") || under("k8s.io"))
+        || under("kubelet.kubernetes.io")
+        || under("node.kubernetes.io")
+        || ALLOWED.contains(&key)
+}

@@ -1,0 +1,57 @@
+//! Brings a document into the form that is merged over quorate's own: v1beta4, without empty values.
+
+use super::{argument_lists, take};
+use quorate_proto::kubeadm::documents::{KUBEADM, Kind};
+use serde_json::{Value, json};
+
+const V1BETA3: &str = "kubeadm.k8s.io/v1beta3";
+/// kubeadm's default, which most v1beta3 files repeat.
+const CONTROL_PLANE_TIMEOUT: &str = "4m0s";
+
+/// Returns the document, followed by an InitConfiguration if a setting has moved there in v1beta4.
+pub fn normalize(mut document: Value) -> Vec<Value> {
+    drop_nulls(&mut document);
+    let kinds = [Kind::Init, Kind::Cluster, Kind::Join];
+    let kind = kinds.into_iter().find(|it| document["kind"] == it.name());
+    let Some(kind) = kind.filter(|_| document["apiVersion"] == V1BETA3) else {
+        return vec![document];
+    };
+    document["apiVersion"] = json!(KUBEADM);
+    for pointer in argument_lists(kind) {
+        if let Some(arguments) = document.pointer_mut(pointer)
+            && let Some(map) = arguments.as_object()
+        {
+            let list = map
+                .iter()
+                .map(|(name, value)| json!({"name": name, "value": value}));
+            *arguments = list.collect();
+        }
+    }
+    if let Some(timeout) = take(&mut document, "/discovery/timeout") {
+        document["timeouts"] = json!({"discovery": timeout});
+        if document["discovery"] == json!({}) {
+            take(&mut document, "/discovery");
+        }
+    }
+    let timeout = take(&mut document, "/apiServer/timeoutForControlPlane");
+    let moved = timeout.filter(|it| it != CONTROL_PLANE_TIMEOUT).map(|it| {
+        let mut init = Kind::Init.document();
+        init["timeouts"] = json!({"controlPlaneComponentHealthCheck": it});
+        init
+    });
+    [document].into_iter().chain(moved).collect()
+}
+
+/// To kubeadm a null is a field that is not set. In a merge it would erase quorate's value, such as all of `apiServer`.
+fn drop_nulls(value: &mut Value) {
+    let Some(map) = value.as_object_mut() else {
+        return;
+    };
+    map.retain(|_, value| !value.is_null());
+    for (name, value) in map {
+        // In a v1beta3 map of arguments, a null is an argument with an empty value.
+        if !matches!(name.as_str(), "extraArgs" | "kubeletExtraArgs") {
+            drop_nulls(value);
+        }
+    }
+}

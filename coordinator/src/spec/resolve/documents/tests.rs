@@ -1,0 +1,254 @@
+use crate::spec::resolve::{Examined, examine, resolve};
+use quorate_proto::kubeadm::documents::{Kind, parse};
+use quorate_proto::v1::Problem;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const KUBEADM: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
+const KUBELET: &str = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n";
+
+/// With this text inside the file, and beside it.
+fn problems(inline: &str, beside: &str, containerd: serde_json::Value) -> Vec<Problem> {
+    let file = json!({
+        "name": "prod", "distribution": "kubeadm", "version": "v1.33.13", "endpoint": "lb.example:6443",
+        "nodes": [
+            {"name": "cp1", "address": "10.0.0.1", "roles": ["control-plane"]},
+            {"name": "w1", "address": "10.0.0.2", "roles": ["worker"]},
+        ],
+        "kubernetes": {"config": inline, "configFiles": ["own.yaml"], "containerd": containerd},
+    });
+    let attachments = BTreeMap::from([("own.yaml".to_owned(), beside.to_owned())]);
+    let resolved = resolve(&file.to_string(), &attachments, &|_| None);
+    resolved.err().unwrap_or_default()
+}
+
+fn places(inline: &str, beside: &str) -> Vec<String> {
+    let problems = problems(inline, beside, json!({}));
+    problems.into_iter().map(|it| it.r#where).collect()
+}
+
+#[test]
+fn every_mistake_is_told_with_its_place() {
+    const CONFIG: &str = "cluster file, kubernetes.config";
+    let cluster = |more: &str| format!("{KUBEADM}ClusterConfiguration\n{more}\n");
+    let init = |more: &str| format!("{KUBEADM}InitConfiguration\n{more}\n");
+    for (text, expected) in [
+        (cluster("controlPlaneEndpoint: lb.example:6443"), vec![]),
+        (cluster("networking: {dnsDomain: x.local}"), vec![]),
+        ("---\n---\n".to_owned(), vec![]),
+        ("a: [".to_owned(), vec![String::new()]),
+        ("kind: Pod".to_owned(), vec![", document 1".to_owned()]),
+        (
+            format!(
+                "{KUBELET}---\napiVersion: kubeadm.k8s.io/v1beta2\nkind: ClusterConfiguration\n"
+            ),
+            vec![", document 2".to_owned()],
+        ),
+        (
+            cluster("controlPlaneEndpoint: other:6443\nkubernetesVersion: v1.34.0"),
+            vec![
+                ", document 1, ClusterConfiguration controlPlaneEndpoint".to_owned(),
+                ", document 1, ClusterConfiguration kubernetesVersion".to_owned(),
+            ],
+        ),
+        (
+            init("nodeRegistration: {name: other}"),
+            vec![", document 1, InitConfiguration nodeRegistration.name".to_owned()],
+        ),
+    ] {
+        let expected: Vec<String> = expected.iter().map(|it| format!("{CONFIG}{it}")).collect();
+        assert_eq!(places(&text, ""), expected, "{text}");
+    }
+    let beside = places("", "kind: Pod");
+    assert_eq!(
+        beside,
+        ["cluster file, kubernetes.configFiles, own.yaml, document 1"]
+    );
+}
+
+#[test]
+fn both_sides_make_control_groups_the_same_way() {
+    let cgroupfs = format!("{KUBELET}cgroupDriver: cgroupfs\n");
+    for (inline, containerd, right) in [
+        ("", json!({}), true),
+        ("", json!({"systemdCgroup": false}), false),
+        (&*cgroupfs, json!({}), false),
+        (&*cgroupfs, json!({"systemdCgroup": false}), true),
+        (&*cgroupfs, json!({"dropIns": {"own": "own.yaml"}}), true),
+    ] {
+        let found = problems(inline, "", containerd.clone());
+        assert_eq!(found.is_empty(), right, "{inline} {containerd}: {found:?}");
+    }
+}
+
+/// The file of [`problems`] with a `serviceSubnet`, examined.
+fn examined(version: &str, config: &str) -> Result<Examined, Vec<Problem>> {
+    let file = json!({
+        "name": "prod", "distribution": "kubeadm", "version": version, "endpoint": "lb.example:6443",
+        "nodes": [
+            {"name": "cp1", "address": "10.0.0.1", "roles": ["control-plane"]},
+            {"name": "w1", "address": "10.0.0.2", "roles": ["worker"]},
+        ],
+        "kubernetes": {"config": config, "serviceSubnet": "10.96.0.0/12"},
+    });
+    examine(&file.to_string(), &BTreeMap::new(), &|_| None)
+}
+
+fn document(kind: Kind, fields: &str) -> String {
+    let (version, name) = (kind.api_version(), kind.name());
+    format!("{{apiVersion: {version}, kind: {name}, {fields}}}\n")
+}
+
+/// The documents that agents get, and the warnings.
+fn accepted(config: &str) -> (Vec<Value>, Vec<String>) {
+    let examined = examined("v1.33.4", config).unwrap_or_else(|it| panic!("{config}: {it:?}"));
+    assert_eq!(examined.mistakes, [], "{config}");
+    let documents = parse(&examined.spec.cluster.kubeadm_documents).expect("agents read them");
+    let documents = documents.into_iter().map(|(_, it)| it);
+    (documents.collect(), examined.warnings)
+}
+
+#[test]
+fn a_mistake_is_refused_with_its_field_and_the_right_form() {
+    use Kind::*;
+    #[rustfmt::skip]
+    let cases = [
+        (Cluster, "apiServer: {extraArgs: {audit-log-maxage: '7'}}", "apiServer.extraArgs", r#"[{name: audit-log-maxage, value: "7"}]"#),
+        (Cluster, "apiServer: {extraArgs: [{name: audit-log-maxage, value: 7}]}", "apiServer.extraArgs[0].value", r#"write it as "7""#),
+        (Cluster, "scheduler: {extraArgs: [--v=2]}", "scheduler.extraArgs[0]", r#"{name: v, value: "2"}"#),
+        (Cluster, "scheduler: {extraArgs: [{name: --v, value: '2'}]}", "scheduler.extraArgs.--v", r#"{name: v, value: "2"}"#),
+        (Cluster, "scheduler: {extraArgs: [{profiling: 'false'}]}", "scheduler.extraArgs[0]", "has no name"),
+        (Cluster, "apiServer: {certSANs: a.example}", "apiServer.certSANs", r#"["a.example"]"#),
+        (Cluster, "certificateValidityPeriod: 365d", "certificateValidityPeriod", "8760h"),
+        (Cluster, "apiServer: {certSans: [a.example]}", "apiServer.certSans", "did you mean certSANs?"),
+        (Cluster, "apiserver: {}", "apiserver", "did you mean apiServer?"),
+        (Cluster, "certSANs: [a.example]", "certSANs", "did you mean apiServer.certSANs?"),
+        (Cluster, "maxPods: 50", "maxPods", "KubeletConfiguration document"),
+        (Init, "nodeRegistration: {extraArgs: []}", "nodeRegistration.extraArgs", "did you mean kubeletExtraArgs?"),
+        (Kubelet, "maxPod: 50", "maxPod", "did you mean maxPods?"),
+        (Kubelet, "maxPods: '50'", "maxPods", "must be a whole number"),
+        (Kubelet, "failSwapOn: 'false'", "failSwapOn", "without quotes"),
+        (Kubelet, "kubeReserved: {cpu: 1}", "kubeReserved.cpu", r#""1""#),
+        (KubeProxy, "ipvs: {strictArp: true}", "ipvs.strictArp", "did you mean strictARP?"),
+        (KubeProxy, "mode: IPVS", "mode", "did you mean ipvs?"),
+        (Cluster, "networking: {serviceSubnet: 172.20.0.0/16}", "networking.serviceSubnet", "kubernetes.serviceSubnet (10.96.0.0/12)"),
+        (Cluster, "controllerManager: {extraArgs: [{name: cluster-cidr, value: 10.1.0.0/16}]}", "controllerManager.extraArgs.cluster-cidr", "kubernetes.podSubnet"),
+        (Cluster, "apiServer: {extraArgs: [{name: secure-port, value: '443'}]}", "apiServer.extraArgs.secure-port", "6443"),
+        (Cluster, "kubernetesVersion: v1.33.0", "kubernetesVersion", "version (v1.33.4)"),
+        (Kubelet, "clusterDomain: k8s.local", "clusterDomain", "kubernetes.dnsDomain"),
+        (KubeProxy, "clusterCIDR: 10.1.0.0/16", "clusterCIDR", "kubernetes.podSubnet"),
+        (Join, "nodeRegistration: {criSocket: 'unix:///run/crio/crio.sock'}", "nodeRegistration.criSocket", "containerd.sock"),
+        (Join, "nodeRegistration: {kubeletExtraArgs: [{name: node-labels, value: 'a=b,node-role.kubernetes.io/worker='}]}", "nodeRegistration.kubeletExtraArgs.node-labels", "nodes[].labels"),
+        (Cluster, "apiServer: {extraArgs: [{name: anonymous-auth, value: 'false'}]}", "apiServer.extraArgs.anonymous-auth", "AuthenticationConfiguration"),
+    ];
+    for (kind, fields, field, hint) in cases {
+        let found = examined("v1.33.4", &document(kind, fields));
+        let found = found.map_or_else(|problems| problems, |it| it.mistakes);
+        assert_eq!(found.len(), 1, "{fields}: {found:?}");
+        let place = format!("document 1, {} {field}", kind.name());
+        assert!(found[0].r#where.ends_with(&place), "{}", found[0]);
+        assert!(found[0].to_string().contains(hint), "{}", found[0]);
+    }
+}
+
+#[test]
+fn fields_of_a_newer_kubernetes_pass() {
+    let (_, warnings) = accepted(&document(Kind::Kubelet, "defaultPodSysctls: {a: b}"));
+    assert!(warnings.is_empty(), "{warnings:?}");
+    let (documents, warnings) = accepted(&document(Kind::Kubelet, "someFutureField: {a: 1}"));
+    assert_eq!(documents[0]["someFutureField"]["a"], 1);
+    assert!(warnings[0].contains("someFutureField"), "{warnings:?}");
+    for (field, mistakes) in [("maxPads", 0), ("maxpods", 1)] {
+        let newer = examined("v1.99.0", &document(Kind::Kubelet, &format!("{field}: 1")));
+        assert_eq!(newer.expect("examined").mistakes.len(), mistakes, "{field}");
+    }
+}
+
+#[test]
+fn a_right_document_reaches_the_agents_as_it_was_written() {
+    let labels = "a=b,node.kubernetes.io/pool=x,topology.kubernetes.io/region=eu,notk8s.io/c=d";
+    let arguments = format!(
+        "nodeRegistration: {{kubeletExtraArgs: [{{name: node-labels, value: '{labels}'}}, {{name: anonymous-auth, value: 'false'}}]}}"
+    );
+    let config = format!("# Ours.\n{}", document(Kind::Join, &arguments));
+    let examined = examined("v1.33.4", &config).expect("examined");
+    assert_eq!((examined.mistakes, examined.warnings), (vec![], vec![]));
+    assert_eq!(examined.spec.cluster.kubeadm_documents, [config]);
+}
+
+#[test]
+fn what_repeats_the_cluster_file_in_another_spelling_is_removed() {
+    for socket in [
+        "unix:///var/run/containerd/containerd.sock",
+        "/var/run/containerd/containerd.sock",
+        "/run/containerd/containerd.sock",
+    ] {
+        let fields =
+            format!("nodeRegistration: {{name: cp1, criSocket: '{socket}', taints: null}}");
+        let (documents, _) = accepted(&document(Kind::Init, &fields));
+        assert_eq!(documents[0]["nodeRegistration"], json!({}), "{socket}");
+    }
+    let fields = "controlPlaneEndpoint: LB.example, kubernetesVersion: 1.33.4, apiServer: null";
+    let (documents, warnings) = accepted(&document(Kind::Cluster, fields));
+    assert_eq!(
+        (documents, warnings),
+        (vec![Kind::Cluster.document()], vec![])
+    );
+}
+
+#[test]
+fn a_document_sets_the_networks_that_the_file_leaves_out() {
+    let fields = "networking: {podSubnet: 192.168.0.0/16, dnsDomain: k8s.local}";
+    let examined = examined("v1.33.4", &document(Kind::Cluster, fields)).expect("examined");
+    let cluster = &examined.spec.cluster;
+    assert_eq!(examined.mistakes, []);
+    assert_eq!(cluster.pod_subnet, "192.168.0.0/16");
+    assert_eq!(cluster.dns_domain, "k8s.local");
+}
+
+/// The fixture is the output of `kubeadm config print init-defaults` of 1.33.4, with both component configurations.
+#[test]
+fn kubeadms_printed_defaults_are_accepted_without_their_placeholders() {
+    let (documents, warnings) = accepted(include_str!("init-defaults.yaml"));
+    let sent = json!(documents).to_string();
+    for placeholder in ["1.2.3.4", "is node,", "abcdef.0123456789abcdef", "1.33.0"] {
+        assert!(!sent.contains(placeholder), "{placeholder}");
+        let named = warnings.iter().any(|it| it.contains(placeholder));
+        assert!(named, "{placeholder}: {warnings:?}");
+    }
+    assert_eq!((documents.len(), warnings.len()), (4, 4), "{warnings:?}");
+}
+
+/// `kubeadm config migrate` puts these settings in the same places.
+#[test]
+fn v1beta3_is_converted() {
+    let old = |kind, fields| document(kind, fields).replace("v1beta4", "v1beta3");
+    let config = [
+        old(
+            Kind::Cluster,
+            "apiServer: {timeoutForControlPlane: 9m, extraArgs: {v: '2', audit-log-path: '-'}}, etcd: {local: {extraArgs: {a: b}}}",
+        ),
+        old(
+            Kind::Join,
+            "nodeRegistration: {kubeletExtraArgs: {max-pods: '50'}}, discovery: {timeout: 7m}",
+        ),
+    ];
+    let converted = [
+        document(
+            Kind::Cluster,
+            "apiServer: {extraArgs: [{name: audit-log-path, value: '-'}, {name: v, value: '2'}]}, etcd: {local: {extraArgs: [{name: a, value: b}]}}",
+        ),
+        document(
+            Kind::Init,
+            "timeouts: {controlPlaneComponentHealthCheck: 9m}",
+        ),
+        document(
+            Kind::Join,
+            "nodeRegistration: {kubeletExtraArgs: [{name: max-pods, value: '50'}]}, timeouts: {discovery: 7m}",
+        ),
+    ];
+    assert_eq!(
+        accepted(&config.join("---\n")),
+        accepted(&converted.join("---\n"))
+    );
+}
