@@ -115,9 +115,8 @@ fn proxy(frontend: &Frontend, family: Family) -> Result<String, Problem> {
     let name = proxy_name(&frontend.name)?;
     let bind = family.bind(port(name, frontend.port)?);
     let (checks, options) = health_check(frontend)?;
-    let mut text = format!(
-        "\nfrontend {name}\n    {bind}\n    default_backend {name}\n\nbackend {name}\n    balance leastconn\n"
-    );
+    // One section for both sides: HAProxy 3.3 and later refuse a frontend and a backend of the same name.
+    let mut text = format!("\nlisten {name}\n    {bind}\n    balance leastconn\n");
     for line in checks {
         let _ = writeln!(text, "    {line}");
     }
