@@ -3,6 +3,7 @@
 use crate::daemon;
 use crate::enroll::{self, Options};
 use crate::host::{files, pair};
+use crate::orders::install::boot;
 use crate::orders::kubeadm::etcd_data;
 use crate::orders::snapshot::add;
 use crate::paths::Paths;
@@ -73,6 +74,8 @@ enum Command {
     },
     /// After `kubeadm upgrade`: have etcd stay down on this control plane again should its data be lost. Restarts etcd.
     GuardEtcd,
+    /// Load the kernel modules, set the sysctls and turn swap off again (what the kubelet's unit does before it starts).
+    PrepareHost,
     /// Carry out an accepted order (what a transient unit does).
     #[command(hide = true)]
     Execute { id: String },
@@ -126,6 +129,7 @@ fn go_on_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
         | Command::Coordinator { .. }
         | Command::Snapshot { .. }
         | Command::GuardEtcd
+        | Command::PrepareHost
         | Command::Status { .. } => true,
         Command::Run | Command::Execute { .. } | Command::CompletePairs | Command::Version => false,
     };
@@ -156,6 +160,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         }
         Command::Coordinator { addresses } => in_runtime(lead_to(&paths, &addresses))?,
         Command::Snapshot { file } => in_runtime(add_snapshot(&paths, &file))?,
+        Command::PrepareHost => in_runtime(boot::prepare_host(paths))?,
         Command::GuardEtcd => guard_etcd(&paths)?,
         Command::Status { output } => return show_status(&paths, output),
         Command::Version => println!("quorate-agent {}", env!("CARGO_PKG_VERSION")),

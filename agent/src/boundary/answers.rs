@@ -4,7 +4,7 @@ use crate::etcd::gauges;
 use crate::fuzz;
 use crate::host::tool::Output;
 use crate::kube::objects::serving_requests;
-use crate::orders::install::containerd_config::{Generation, Settings, render};
+use crate::orders::install::containerd_config::{Generation, HostConfig, Settings, render};
 use crate::orders::preflight::{environment, ports};
 use crate::orders::storage::ceph;
 use proptest::prelude::*;
@@ -114,7 +114,7 @@ proptest! {
             restrict_oom_score_adj: true,
         };
         let drop_ins = BTreeMap::from([("10.toml".to_owned(), one), ("20.toml".to_owned(), other)]);
-        if let Ok(text) = render(&settings, &drop_ins) {
+        if let Ok(text) = render(&settings, &HostConfig::default(), &drop_ins) {
             let read = text.parse::<DocumentMut>();
             prop_assert!(read.is_ok(), "{}", text);
             let version = read.ok().and_then(|it| it.get("version")?.as_integer());

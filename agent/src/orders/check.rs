@@ -70,7 +70,7 @@ async fn check_all(
             &node.name,
             roles.etcd,
         ));
-        findings.push(host::swap(context, documents));
+        findings.extend(host::installed(context, cluster, documents).await);
     }
     if roles.load_balancer {
         findings.extend(balancer::judge(balancer.as_ref()));

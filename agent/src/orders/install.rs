@@ -2,9 +2,13 @@
 //! Everything that is right already is left alone; what is wanted but has no source refuses before anything changes.
 
 mod apt;
+mod backups;
 mod binaries;
+pub mod boot;
 pub(crate) mod containerd;
 pub(crate) mod containerd_config;
+pub(crate) mod containerd_host;
+mod containerd_versions;
 mod debs;
 pub(crate) mod depends;
 mod digests;
@@ -18,6 +22,7 @@ mod lock;
 mod merge;
 pub mod packages;
 mod routers;
+mod sandbox;
 mod source;
 pub mod swap;
 #[cfg(test)]
@@ -32,16 +37,42 @@ use documents::Documents;
 use fetch::Fetches;
 use installed::Installed;
 use packages::Offer;
-use quorate_proto::v1::{ArtifactRef, ClusterConfig, Distribution, Install, NodeConfig, Problem};
+use quorate_proto::v1::{
+    ArtifactRef, ClusterConfig, ContainerdConfig, Distribution, Install, Problem,
+};
 
 pub async fn run(context: &Context, action: &Install) -> Done {
+    let archives = images::for_role(&action.artifacts, context.node()?.member);
+    match action.images_only {
+        true => images::bring(context, &archives, &mut Fetches::default()).await?,
+        false => everything(context, action, &archives).await?,
+    }
+    // All of it has its place elsewhere now: in containerd, dpkg and the programs' folder.
+    if let Err(problem) = files::remove_tree(&context.paths.artifacts()) {
+        tracing::warn!(%problem, "artifacts that are installed stay until the next installation");
+    }
+    marks::update(&context.paths, |marks| {
+        marks.images.clone_from(&action.images_digest);
+        if !action.images_only {
+            marks.install.clone_from(&action.digest);
+        }
+    })?;
+    Ok(Outcome::done())
+}
+
+async fn everything(
+    context: &Context,
+    action: &Install,
+    archives: &[&ArtifactRef],
+) -> Result<(), Problem> {
     let cluster = context.cluster()?;
-    let node = context.node()?;
     let documents = Documents::of(cluster)?;
-    let survey = Survey::make(context, action, cluster, node).await?;
+    let survey = Survey::make(context, action, cluster, archives).await?;
     let mut fetches = Fetches::start(context, survey.artifacts());
-    if action.containerd.is_some() && !documents.allow_swap() {
-        swap::off(context).await?;
+    match (&action.containerd, documents.allow_swap()) {
+        (Some(_), false) => swap::off(context).await?,
+        (Some(_), true) => swap::allow(context)?,
+        (None, _) => {}
     }
     debs::bring(
         context,
@@ -53,25 +84,30 @@ pub async fn run(context: &Context, action: &Install) -> Done {
     .await?;
     binaries::bring(context, &survey.changed_programs, &mut fetches).await?;
     binaries::kubelet_unit(context, &survey.programs, survey.packaged_kubelet).await?;
-    if let Some(containerd) = &action.containerd {
+    if let Some(asked) = &action.containerd {
         kernel::prepare(context, &cluster.ignore_preflight_errors).await?;
-        containerd::configure(context, containerd).await?;
-        // It may hold more than it could tell before it ran.
-        let listed = images::listed().await;
-        let needed = images::needed(&survey.images, node.member, &listed);
-        images::bring(context, &needed, &mut fetches).await?;
-        images::pin(&action.artifacts, node.member).await?;
+        runtime(context, asked.clone(), &documents, archives).await?;
+        images::bring(context, archives, &mut fetches).await?;
         right_kubeadm(cluster).await?;
     }
-    drop(fetches);
-    // All of it has its place elsewhere now: in containerd, dpkg and the programs' folder.
-    if let Err(problem) = files::remove_tree(&context.paths.artifacts()) {
-        tracing::warn!(%problem, "artifacts that are installed stay until the next installation");
+    Ok(())
+}
+
+async fn runtime(
+    context: &Context,
+    mut asked: ContainerdConfig,
+    documents: &Documents,
+    archives: &[&ArtifactRef],
+) -> Result<(), Problem> {
+    let host = containerd_host::load(&context.paths)?;
+    if asked.sandbox_image.is_empty() {
+        let mut present = images::listed().await;
+        present.extend(archives.iter().flat_map(|it| it.images.iter().cloned()));
+        let hosts = host.sandbox_image();
+        let image = sandbox::image(context.cluster()?, documents, hosts.as_deref(), &present);
+        asked.sandbox_image = image.await.unwrap_or_default();
     }
-    marks::update(&context.paths, |marks| {
-        marks.install = action.digest.clone()
-    })?;
-    Ok(Outcome::done())
+    containerd::configure(context, &asked, &host).await
 }
 
 /// What is there, and so what is to be done.
@@ -91,7 +127,7 @@ impl<'a> Survey<'a> {
         context: &Context,
         action: &'a Install,
         cluster: &ClusterConfig,
-        node: &NodeConfig,
+        archives: &[&ArtifactRef],
     ) -> Result<Self, Problem> {
         let installed = Installed::read().await?;
         let containers = action.containerd.is_some();
@@ -110,8 +146,7 @@ impl<'a> Survey<'a> {
         if containers {
             programs = binaries::chosen(action, cluster, packaged);
             changed_programs = binaries::changed(&context.paths, &programs).await?;
-            let listed = images::listed().await;
-            images = images::needed(&action.artifacts, node.member, &listed);
+            images = images::needed(&context.paths, archives).await;
         }
         Ok(Survey {
             installed,

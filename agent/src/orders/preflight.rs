@@ -22,6 +22,7 @@ mod tools;
 
 use crate::context::{Context, Done, Outcome};
 use crate::marks;
+use crate::orders::install::containerd_host;
 use crate::orders::install::documents::Documents;
 use disk::Holds;
 use quorate_proto::v1::{Finding, Preflight, Severity, TryPorts};
@@ -67,7 +68,7 @@ async fn check_all(
         network::check(cluster, node),
         leftovers::check(context, role, cluster, &marks, &documents),
         environment::check(context, role, cluster, node),
-        software::check(role, cluster, action),
+        software::check(&context.paths, role, cluster, action),
         reach::check(&action.reach),
         check_latency(context, role, &documents),
         images::check(&context.paths, &action.images, action.registries),
@@ -83,7 +84,9 @@ async fn check_all(
     if role.containers() {
         findings.push(images);
         findings.extend(tools::check(&context.paths));
-        let folder = context.paths.at("/var/lib/containerd");
+        let folder = context
+            .paths
+            .at(&containerd_host::current(&context.paths).root());
         findings.push(disk::check_space(folder, Holds::Images));
     } else if role.member {
         let data = context.paths.at(documents.etcd_data());

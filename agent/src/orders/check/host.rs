@@ -1,13 +1,16 @@
-//! The machine under the cluster: clock, disks and swap.
+//! The machine under the cluster: clock, disks, and what the installation set up.
 
 use crate::context::Context;
 use crate::host::tool::Tool;
+use crate::marks;
 use crate::orders::install::documents::Documents;
-use crate::orders::install::swap;
+use crate::orders::install::kernel::{MODULES, SYSCTLS, is_ignored};
+use crate::orders::install::{containerd_host, images, swap};
 use crate::orders::preflight::disk::{self, Holds};
-use crate::orders::preflight::finding::{ok, warning};
+use crate::orders::preflight::finding::{fatal, of_path, ok, warning};
 use crate::orders::preflight::machine;
-use quorate_proto::v1::{Finding, Problem};
+use crate::paths::Paths;
+use quorate_proto::v1::{ClusterConfig, Finding, Problem};
 use std::time::Duration;
 
 /// The bus answers at once, or its daemon has to be started first.
@@ -58,13 +61,92 @@ pub async fn disks(
         findings.push(disk::check_latency(data.clone()).await);
     }
     findings.push(match containers {
-        true => disk::check_space(context.paths.at("/var/lib/containerd"), Holds::Images),
+        true => {
+            let root = containerd_host::current(&context.paths).root();
+            disk::check_space(context.paths.at(&root), Holds::Images)
+        }
         false => disk::check_space(data, Holds::Etcd),
     });
     findings
 }
 
-pub fn swap(context: &Context, documents: &Documents) -> Finding {
+/// Drift in what the installation set up for the kubelet.
+pub async fn installed(
+    context: &Context,
+    cluster: &ClusterConfig,
+    documents: &Documents,
+) -> Vec<Finding> {
+    let mut findings = vec![swap(context, documents)];
+    findings.extend(kernel(&context.paths, cluster));
+    findings.extend(imported_images(&context.paths).await);
+    findings
+}
+
+/// One finding for each module or setting that differs, under the name that preflight has for it.
+fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
+    const NEXT: &str = "on the node: quorate-agent prepare-host";
+    let mut findings = Vec::new();
+    for module in MODULES {
+        if !module.active(paths) && !is_ignored(&cluster.ignore_preflight_errors, module.check()) {
+            let what = format!("the kernel module {} is not loaded", module.name());
+            findings.push(fatal(
+                module.check(),
+                Problem::new("kernel-module", what).next(NEXT),
+            ));
+        }
+    }
+    for (key, wanted) in SYSCTLS {
+        let path = format!("/proc/sys/{key}");
+        // A key that does not exist belongs to a protocol that is off, or to a missing module.
+        let value = std::fs::read_to_string(paths.at(&path));
+        let Some(value) = value.ok().filter(|value| value.trim() != wanted) else {
+            continue;
+        };
+        let what = format!(
+            "{} is {}, and pods need {wanted}",
+            key.replace('/', "."),
+            value.trim()
+        );
+        let problem = Problem::new("sysctl-drift", what)
+            .at(&path)
+            .because("something changed it after the kubelet started, such as `sysctl -p` with another value in /etc/sysctl.conf")
+            .next(NEXT);
+        let name = of_path("FileContent", &path);
+        let unused = key.contains('6') && !cluster.pod_subnet.contains(':');
+        findings.push(match unused || key.contains("bridge") {
+            true => warning(name, problem),
+            false => fatal(name, problem),
+        });
+    }
+    if findings.is_empty() {
+        findings.push(ok("KernelSettings", "modules and sysctls are as installed"));
+    }
+    findings
+}
+
+/// If images are gone, the node's mark says so, and the next apply imports them again.
+async fn imported_images(paths: &Paths) -> Option<Finding> {
+    const NAME: &str = "Images";
+    let lost = images::lost(paths).await?;
+    if lost.is_empty() {
+        return Some(ok(NAME, "containerd has every image from the artifacts"));
+    }
+    if let Err(problem) = marks::update(paths, |marks| marks.images = "incomplete".to_owned()) {
+        return Some(warning(NAME, problem));
+    }
+    let what = format!(
+        "images from the artifacts are missing or changed: {}",
+        lost.join(", ")
+    );
+    let problem = Problem::new("images-lost", what)
+        .because(
+            "the kubelet deleted them to free disk space, or they were removed or replaced by hand",
+        )
+        .next("apply the cluster file again to import them");
+    Some(warning(NAME, problem))
+}
+
+fn swap(context: &Context, documents: &Documents) -> Finding {
     match swap::active(&context.paths) {
         Ok(devices) => machine::judge_swap(&devices, documents.allow_swap(), true),
         Err(problem) => warning("Swap", problem),
@@ -74,7 +156,7 @@ pub fn swap(context: &Context, documents: &Documents) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::Severity::{Ok as Good, Warning};
+    use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
     fn only_a_yes_is_synchronized() {
@@ -87,5 +169,42 @@ mod tests {
             let finding = judge_clock(answer.clone().map(str::to_owned));
             assert_eq!(finding.severity(), expected, "{answer:?}");
         }
+    }
+
+    #[test]
+    fn drift_in_modules_and_sysctls_is_found() {
+        let root = tempfile::tempdir().expect("folder");
+        let paths = Paths::under(root.path());
+        let write = |path: &str, text: &str| {
+            crate::host::files::write_atomic(&paths.at(path), text.as_bytes(), 0o644)
+                .expect("written");
+        };
+        let found = |ignored: &[&str]| {
+            let cluster = ClusterConfig {
+                ignore_preflight_errors: ignored.iter().map(|it| (*it).to_owned()).collect(),
+                ..ClusterConfig::default()
+            };
+            let findings = kernel(&paths, &cluster).into_iter();
+            Vec::from_iter(findings.map(|it| (it.severity(), it.problem.expect("problem").what)))
+        };
+        write("/proc/filesystems", "nodev\toverlay\n");
+        write("/proc/sys/net/ipv4/ip_forward", "1\n");
+        assert_eq!(found(&["all"])[0].0, Good);
+        assert_eq!(
+            found(&[]),
+            [(Fatal, "the kernel module br_netfilter is not loaded".into())]
+        );
+        write("/proc/sys/net/bridge/bridge-nf-call-iptables", "1\n");
+        assert_eq!(found(&[])[0].0, Good);
+        write("/proc/sys/net/ipv4/ip_forward", "0\n");
+        write("/proc/sys/net/ipv6/conf/all/forwarding", "0\n");
+        let expected = [
+            (Fatal, "net.ipv4.ip_forward is 0, and pods need 1".into()),
+            (
+                Warning,
+                "net.ipv6.conf.all.forwarding is 0, and pods need 1".into(),
+            ),
+        ];
+        assert_eq!(found(&[]), expected);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::lock::LOCK_WAIT;
 use crate::context::Context;
-use crate::host::tool::Tool;
+use crate::host::tool::{Output, Tool};
 use quorate_proto::v1::Problem;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -25,6 +25,9 @@ const ONLY_FILES: [&str; 8] = [
     "-o",
     "Dir::Cache::srcpkgcache=",
 ];
+
+/// How apt's warnings say that it could not use a source, with gpgv and with sqv.
+const SOURCE_FAILURES: [&str; 3] = ["Failed to fetch", "GPG error", "signature verification"];
 
 const NAMED: &str = "Dir::Etc::sourcelist=/etc/apt/sources.list.d/quorate.sources";
 
@@ -87,18 +90,43 @@ impl Lists {
     }
 }
 
-pub async fn update(context: &Context, lists: Lists) -> Result<(), Problem> {
+/// Returns what apt said about sources that it could not use. It may say so in a warning and still succeed.
+async fn update(context: &Context, lists: Lists) -> Result<Option<String>, Problem> {
     context.say(match lists {
         Lists::Named => "apt: refreshing the package lists of the named source",
         Lists::All => "apt: refreshing all package lists",
     });
-    run(context, lists.arguments(), UPDATE)
-        .await
-        .map_err(|problem| {
-            problem
-                .because("a package source does not answer or its signature does not fit its key")
-                .next("correct the apt source in the cluster file, or the host's own sources")
-        })
+    let output = run(context, lists.arguments(), UPDATE).await?;
+    let says = complaints(&output.stdout, &output.stderr);
+    let unusable = !output.success() || SOURCE_FAILURES.iter().any(|it| says.contains(it));
+    Ok(unusable.then_some(says))
+}
+
+/// Explains a failure by what apt said about its sources.
+fn of_source(says: &str) -> Problem {
+    let has = |marks: &[&str]| marks.iter().any(|mark| says.contains(mark));
+    let replace_key = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
+    let (cause, next) = if has(&["EXPKEYSIG", "KEYEXPIRED", "Expired on", "is not live"]) {
+        (
+            "the signing key of a package source has expired",
+            replace_key,
+        )
+    } else if has(&["NO_PUBKEY", "Missing key"]) {
+        (
+            "a package source is signed with a key that apt does not have",
+            replace_key,
+        )
+    } else {
+        (
+            "a package source does not answer or its signature does not fit its key",
+            "correct the apt source in the cluster file, or the host's own sources",
+        )
+    };
+    failed(says).because(cause).next(next)
+}
+
+fn failed(says: &str) -> Problem {
+    Problem::new("apt-failed", format!("apt-get failed: {says}")).at("apt-get")
 }
 
 /// `named`: first from the source that the cluster file names; what that does not hold, from the host's own.
@@ -107,57 +135,72 @@ pub async fn install_from_sources(
     request: &Request,
     named: bool,
 ) -> Result<(), Problem> {
-    if !named {
-        update(context, Lists::All).await?;
-        return install(context, request).await;
-    }
-    update(context, Lists::Named).await?;
-    match install(context, request).await {
-        Ok(()) => Ok(()),
-        Err(problem) => {
-            context.say(format!(
-                "apt: {}; looking in the host's own sources",
-                problem.what
-            ));
-            update(context, Lists::All).await?;
-            install(context, request).await
+    if named {
+        let unusable = update(context, Lists::Named).await?;
+        let Err(problem) = install(context, request).await else {
+            return Ok(());
+        };
+        if let Some(says) = unusable {
+            return Err(of_source(&says));
         }
+        context.say(format!(
+            "apt: {}; looking in the host's own sources",
+            problem.what
+        ));
     }
+    // A broken source that the packages do not come from is no reason to stop.
+    let unusable = update(context, Lists::All).await?;
+    install(context, request)
+        .await
+        .map_err(|problem| match unusable {
+            Some(says) => Problem {
+                what: format!("{} | {says}", problem.what),
+                ..of_source(&says)
+            },
+            None => problem,
+        })
 }
 
 /// Bounded by the order's time.
 pub async fn install(context: &Context, request: &Request) -> Result<(), Problem> {
-    run(context, request.arguments(), context.time_left()).await
+    let output = run(context, request.arguments(), context.time_left()).await?;
+    match output.success() {
+        true => Ok(()),
+        false => Err(failed(&complaints(&output.stdout, &output.stderr))),
+    }
 }
 
-async fn run(context: &Context, arguments: Vec<String>, timeout: Duration) -> Result<(), Problem> {
-    let patient = Instant::now() + LOCK_WAIT;
+/// Tries again while another apt holds a lock.
+async fn run(
+    context: &Context,
+    arguments: Vec<String>,
+    timeout: Duration,
+) -> Result<Output, Problem> {
+    let deadline = Instant::now() + LOCK_WAIT;
     loop {
-        let left = timeout.min(context.time_left());
-        let Some(says) = once(context, &arguments, left).await? else {
-            return Ok(());
-        };
-        if !is_busy(&says) || Instant::now() >= patient {
-            let problem = Problem::new("apt-failed", format!("apt-get failed: {says}"));
-            return Err(problem.at("apt-get"));
+        let output = once(context, &arguments, timeout.min(context.time_left())).await?;
+        if output.success() || !is_busy(&output.stderr) {
+            return Ok(output);
+        }
+        if Instant::now() >= deadline {
+            return Err(failed(&complaints(&output.stdout, &output.stderr)));
         }
         tokio::time::sleep(BUSY_RETRY).await;
     }
 }
 
-/// Returns what apt complains of, if it failed.
 async fn once(
     context: &Context,
     arguments: &[String],
     timeout: Duration,
-) -> Result<Option<String>, Problem> {
+) -> Result<Output, Problem> {
     let waits = format!("DPkg::Lock::Timeout={}", LOCK_WAIT.as_secs());
     let line = |line: &str| {
         if let Some(line) = worth_saying(line) {
             context.say(line);
         }
     };
-    let output = Tool::new("apt-get")
+    Tool::new("apt-get")
         .args(["-q", "-y", "-o", &waits])
         .args(["-o", "Dpkg::Options::=--force-confold"])
         .args(["-o", "Dpkg::Options::=--force-confdef"])
@@ -171,8 +214,7 @@ async fn once(
         .timeout(timeout)
         .on_line(&line)
         .run()
-        .await?;
-    Ok((!output.success()).then(|| complaints(&output.stdout, &output.stderr)))
+        .await
 }
 
 fn is_busy(says: &str) -> bool {
@@ -190,10 +232,11 @@ fn worth_saying(line: &str) -> Option<String> {
 /// What a person needs of a failed run: its errors and the unmet dependencies, else its last lines.
 fn complaints(stdout: &str, stderr: &str) -> String {
     let telling = |line: &&str| {
-        // A key that does not fit is a warning of apt's, behind which the error says only that there is no signature.
-        ["E: ", "dpkg: error", "Depends:", "Conflicts:", "NO_PUBKEY"]
+        // The reason why a source is unusable is in a warning. The error after it only says that the source is not signed.
+        ["E: ", "dpkg: error", "Depends:", "Conflicts:"]
             .iter()
             .any(|mark| line.contains(mark))
+            || (line.starts_with("W: ") && SOURCE_FAILURES.iter().any(|it| line.contains(it)))
     };
     let lines = || stdout.lines().chain(stderr.lines()).map(str::trim);
     let mut told: Vec<&str> = lines().filter(telling).collect();
@@ -269,5 +312,34 @@ mod tests {
         assert!(is_busy(&complaints("Reading package lists...\n", lists)));
         let missing = "E: Unable to locate package etcd-server\n";
         assert!(!is_busy(&complaints("", missing)));
+    }
+
+    #[test]
+    fn the_reason_for_a_bad_signature_is_kept_from_gpgv_and_sqv() {
+        const GPGV: &str = "W: GPG error: http://site lab InRelease: The following signatures";
+        const SQV: &str = "W: OpenPGP signature verification failed: http://site lab InRelease: \
+            Sub-process /usr/bin/sqv returned an error code (1), error message is:";
+        for (start, reason, cause) in [
+            (GPGV, "were invalid: EXPKEYSIG 0A Lab", "has expired"),
+            (GPGV, "couldn't be verified: NO_PUBKEY 0A", "does not have"),
+            (
+                SQV,
+                "Missing key 0A, which is needed to verify signature.",
+                "does not have",
+            ),
+            (
+                SQV,
+                "The primary key is not live  because: Expired on 2026-12-29",
+                "has expired",
+            ),
+            (SQV, "because: SHA1 is not considered secure", "signature"),
+        ] {
+            let stderr = format!(
+                "{start} {reason}\nE: The repository 'http://site lab InRelease' is not signed.\n"
+            );
+            let problem = of_source(&complaints("Reading package lists...\n", &stderr));
+            assert!(problem.what.contains(reason), "{problem}");
+            assert!(problem.cause.contains(cause), "{problem}");
+        }
     }
 }

@@ -1,7 +1,9 @@
 //! kubeadm, kubelet and kubectl as plain programs, where they are not packaged, and the kubelet's unit.
 
-use super::digests::Digests;
+use super::backups;
+use super::digests::{Digests, Origin};
 use super::fetch::Fetches;
+use super::kernel::write;
 use super::packages::{PROGRAMS, program};
 use crate::context::Context;
 use crate::host::{files, service};
@@ -19,6 +21,8 @@ const FOLDER: &str = "/usr/local/bin";
 const COPY: &str = ".quorate-";
 const UNIT: &str = "/etc/systemd/system/kubelet.service";
 const UNIT_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/10-kubeadm.conf";
+/// Used instead when the administrator has a drop-in of that name. It sorts later, so that the delivered kubelet runs.
+const SECOND_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/11-quorate.conf";
 /// Where packages have theirs, of which the one above takes the place.
 const PACKAGED_DROPINS: [&str; 2] = [
     "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
@@ -114,7 +118,7 @@ async fn digest(digests: &mut Digests, path: PathBuf) -> Result<Option<String>, 
     });
     let digest = read.await.map_err(io::Error::other).and_then(|read| read);
     let digest = digest.map_err(failed)?;
-    digests.remember(&path, &is, &digest)?;
+    digests.remember(&path, &is, &digest, Origin::Found)?;
     Ok(Some(digest))
 }
 
@@ -128,8 +132,11 @@ pub async fn bring(
     for artifact in changed {
         let cached = fetches.take(artifact).await?;
         let target = place(&context.paths, artifact);
+        if !digests.is_installed(&target) {
+            backups::keep(context, &target)?;
+        }
         let is = copy(&cached, &target)?;
-        digests.remember(&target, &is, &artifact.digest)?;
+        digests.remember(&target, &is, &artifact.digest, Origin::Installed)?;
         context.say(format!("installed {}", target.display()));
     }
     Ok(())
@@ -176,10 +183,7 @@ pub async fn kubelet_unit(
 ) -> Result<(), Problem> {
     let plain = chosen.iter().any(|artifact| artifact.name == "kubelet");
     let changed = match (plain, packaged) {
-        (true, _) => {
-            let unit = write(context, UNIT, UNIT_TEXT)?;
-            write(context, UNIT_DROPIN, UNIT_DROPIN_TEXT)? || unit
-        }
+        (true, _) => plain_unit(context)?,
         (false, true) => complete(context)?,
         (false, false) => return Ok(()),
     };
@@ -193,14 +197,31 @@ pub async fn kubelet_unit(
     }
 }
 
+/// A unit or drop-in that the administrator wrote stays as it is. Returns whether anything changed.
+fn plain_unit(context: &Context) -> Result<bool, Problem> {
+    let has_unit = context.paths.at(UNIT).symlink_metadata().is_ok();
+    let unit = !has_unit && write(context, UNIT, UNIT_TEXT)?;
+    let drop_in = match has_foreign_drop_in(context)? {
+        true => SECOND_DROPIN,
+        false => UNIT_DROPIN,
+    };
+    Ok(write(context, drop_in, UNIT_DROPIN_TEXT)? || unit)
+}
+
+/// One of the administrator, or of an older package.
+fn has_foreign_drop_in(context: &Context) -> Result<bool, Problem> {
+    let there = files::read_optional(&context.paths.at(UNIT_DROPIN))?;
+    Ok(there.is_some_and(|text| !text.starts_with(WRITTEN.as_bytes())))
+}
+
 /// A packaged kubelet finds kubeadm's configuration by a drop-in that kubeadm's package brings, not its own. Where kubeadm came in
 /// another way, ours stands in for it. Returns whether anything changed.
 fn complete(context: &Context) -> Result<bool, Problem> {
     let file = context.paths.at(UNIT_DROPIN);
     let there = files::read_optional(&file)?;
-    let foreign = |text: &Vec<u8>| !text.starts_with(WRITTEN.as_bytes());
-    if there.as_ref().is_some_and(foreign) {
-        return Ok(false); // an administrator's, or an older package's
+    files::remove(&context.paths.at(SECOND_DROPIN))?;
+    if has_foreign_drop_in(context)? {
+        return Ok(false);
     }
     let is_there = |path: &&str| context.paths.at(path).exists();
     if !PACKAGED_DROPINS.iter().any(is_there) {
@@ -209,15 +230,6 @@ fn complete(context: &Context) -> Result<bool, Problem> {
     }
     files::remove(&file)?;
     Ok(there.is_some())
-}
-
-fn write(context: &Context, path: &str, text: &str) -> Result<bool, Problem> {
-    let path = context.paths.at(path);
-    let wrote = files::write_if_changed(&path, text.as_bytes(), 0o644)?;
-    if wrote {
-        context.say(format!("wrote {}", path.display()));
-    }
-    Ok(wrote)
 }
 
 pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
@@ -343,5 +355,43 @@ mod tests {
             assert_eq!(complete(&context), Ok(changes), "{name}");
             assert_eq!(fs::read_to_string(&file).ok().as_deref(), after, "{name}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_hosts_program_is_kept_and_a_delivered_one_is_not() {
+        let root = tempfile::tempdir().expect("folder");
+        let paths = Paths::under(root.path());
+        let target = paths.at("/usr/local/bin/kubectl");
+        files::write_atomic(&target, b"the host's", 0o755).expect("written");
+        let cached = root.path().join("cached").display().to_string();
+        for digest in ["sha256:1", "sha256:2"] {
+            fs::write(&cached, digest).expect("written");
+            let (context, _) = context_under(paths.clone(), Folder::of(&[(digest, &cached)]));
+            let artifact = binary("kubectl", "", digest);
+            let changed = changed(&paths, &[&artifact]).await.expect("compared");
+            let mut fetches = Fetches::start(&context, &changed);
+            bring(&context, &changed, &mut fetches)
+                .await
+                .expect("placed");
+        }
+        let kept = backups::of(&target)
+            .into_iter()
+            .flat_map(fs::read_to_string);
+        assert_eq!(Vec::from_iter(kept), ["the host's"]);
+        assert_eq!(fs::read_to_string(&target).expect("there"), "sha256:2");
+    }
+
+    #[test]
+    fn the_administrators_unit_and_drop_in_stay() {
+        let root = tempfile::tempdir().expect("folder");
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let read = |path| files::read_text(&context.paths.at(path)).expect("there");
+        for path in [UNIT, UNIT_DROPIN] {
+            write(&context, path, "[Service]\nNice=-5\n").expect("written");
+        }
+        assert_eq!(plain_unit(&context), Ok(true));
+        assert_eq!(plain_unit(&context), Ok(false));
+        assert_eq!([UNIT, UNIT_DROPIN].map(read), ["[Service]\nNice=-5\n"; 2]);
+        assert_eq!(read(SECOND_DROPIN), UNIT_DROPIN_TEXT);
     }
 }

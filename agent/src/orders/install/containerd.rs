@@ -1,6 +1,9 @@
 //! Brings containerd to the asked configuration: restarted only when that changed, and done only when it answers.
 
-use super::containerd_config::{CNI_ADDONS, CNI_DEBIAN, Generation, Settings, render};
+use super::backups;
+use super::containerd_config::{
+    CNI_ADDONS, CNI_DEBIAN, Generation, HostConfig, Settings, is_generated, render,
+};
 use crate::context::Context;
 use crate::host::tool::{Output, Tool};
 use crate::host::{files, service};
@@ -9,7 +12,6 @@ use std::path::Path;
 use std::time::Duration;
 
 pub const CONFIG: &str = "/etc/containerd/config.toml";
-const BACKUP: &str = "/etc/containerd/config.toml.quorate-backup";
 /// There from before the file is replaced until containerd runs with it: a run that was killed between finds it.
 const DRAFT: &str = "/etc/containerd/config.toml.quorate-draft";
 const UNIT: &str = "containerd.service";
@@ -22,7 +24,11 @@ image-endpoint: unix:///run/containerd/containerd.sock
 /// containerd loads its plugins in well under a second; a slow disk is given time.
 const ANSWER: Duration = Duration::from_secs(30);
 
-pub async fn configure(context: &Context, asked: &ContainerdConfig) -> Result<(), Problem> {
+pub async fn configure(
+    context: &Context,
+    asked: &ContainerdConfig,
+    host: &HostConfig,
+) -> Result<(), Problem> {
     let generation = generation().await?;
     let settings = Settings {
         generation,
@@ -30,15 +36,16 @@ pub async fn configure(context: &Context, asked: &ContainerdConfig) -> Result<()
         sandbox_image: asked.sandbox_image.clone(),
         restrict_oom_score_adj: asked.restrict_oom_score_adj,
     };
-    let text = render(&settings, &asked.drop_ins)?;
-    let former = write(context, &text).await?;
+    let text = render(&settings, host, &asked.drop_ins)?;
+    let mode = if host.private { 0o600 } else { 0o644 };
+    let former = write(context, &text, mode).await?;
     cni_plugins(context, generation)?;
     super::binaries::enable(context, UNIT).await?;
     let draft = context.paths.at(DRAFT);
     if draft.exists() || service::active_state(UNIT).await? != "active" {
         context.say("restarting containerd");
         if let Err(problem) = restart().await {
-            return Err(step_back(context, former, problem).await);
+            return Err(step_back(context, former, mode, problem).await);
         }
         files::remove(&draft)?;
     }
@@ -52,12 +59,17 @@ async fn restart() -> Result<(), Problem> {
 }
 
 /// A node that runs pods must not stay without its container runtime for a setting that does not work.
-async fn step_back(context: &Context, former: Option<Vec<u8>>, problem: Problem) -> Problem {
+async fn step_back(
+    context: &Context,
+    former: Option<Vec<u8>>,
+    mode: u32,
+    problem: Problem,
+) -> Problem {
     let Some(text) = former else {
         return problem;
     };
     let back = async {
-        files::write_atomic(&context.paths.at(CONFIG), &text, 0o644)?;
+        files::write_atomic(&context.paths.at(CONFIG), &text, mode)?;
         restart().await?;
         files::remove(&context.paths.at(DRAFT))
     };
@@ -65,7 +77,7 @@ async fn step_back(context: &Context, former: Option<Vec<u8>>, problem: Problem)
         return problem;
     }
     context.say(format!("put the former {CONFIG} back"));
-    problem.next("correct the containerd drop-ins in the cluster file; the former configuration is in place again")
+    problem.next("correct the containerd drop-ins in the cluster file or the host's settings; the former configuration is in place again")
 }
 
 async fn generation() -> Result<Generation, Problem> {
@@ -89,26 +101,22 @@ async fn generation() -> Result<Generation, Problem> {
 }
 
 /// Returns the text that was replaced, if any. containerd itself reads the new file before it replaces the old one.
-async fn write(context: &Context, text: &str) -> Result<Option<Vec<u8>>, Problem> {
+async fn write(context: &Context, text: &str, mode: u32) -> Result<Option<Vec<u8>>, Problem> {
     let file = context.paths.at(CONFIG);
     let current = files::read_optional(&file)?;
     if current.as_deref() == Some(text.as_bytes()) {
         return Ok(None);
     }
     let draft = context.paths.at(DRAFT);
-    files::write_atomic(&draft, text.as_bytes(), 0o644)?;
+    files::write_atomic(&draft, text.as_bytes(), mode)?;
     if let Err(problem) = parses(&draft).await {
         files::remove(&draft)?;
         return Err(problem);
     }
-    let backup = context.paths.at(BACKUP);
-    if let Some(current) = &current
-        && files::read_optional(&backup)?.is_none()
-    {
-        files::write_atomic(&backup, current, 0o644)?;
-        context.say(format!("kept the former {CONFIG} as {BACKUP}"));
+    if current.as_deref().is_some_and(|text| !is_generated(text)) {
+        backups::keep(context, &file)?;
     }
-    files::write_atomic(&file, text.as_bytes(), 0o644)?;
+    files::write_atomic(&file, text.as_bytes(), mode)?;
     context.say(format!("wrote {CONFIG}"));
     Ok(current)
 }
@@ -123,8 +131,8 @@ async fn parses(draft: &Path) -> Result<(), Problem> {
     }
     Err(Problem::new("containerd-config", format!("containerd refuses its configuration: {}", last(&output)))
         .at(CONFIG)
-        .because("a drop-in of the cluster file sets what this containerd does not know")
-        .next("correct the containerd drop-ins in the cluster file; the former configuration is still in place"))
+        .because("a drop-in of the cluster file or the host's own configuration sets what this containerd does not know")
+        .next("correct that setting; the former configuration is still in place"))
 }
 
 fn last(output: &Output) -> String {
@@ -193,7 +201,7 @@ async fn answers() -> Result<(), Problem> {
             ),
         )
         .at(CONFIG)
-        .because("a drop-in disables it, or a setting of it fails")
+        .because("a drop-in disables it, or one of its settings is invalid")
         .next("look at `journalctl -u containerd` on the node")),
     }
 }
@@ -211,10 +219,10 @@ fn cri_state(listing: &str) -> Option<&str> {
 
 fn crictl(context: &Context) -> Result<(), Problem> {
     let places = ["/usr/bin/crictl", "/usr/local/bin/crictl"];
-    if !places.iter().any(|place| context.paths.at(place).exists()) {
-        return Ok(());
-    }
-    if files::write_if_changed(&context.paths.at(CRICTL), CRICTL_TEXT.as_bytes(), 0o644)? {
+    let installed = places.iter().any(|place| context.paths.at(place).exists());
+    let file = context.paths.at(CRICTL);
+    if installed && file.symlink_metadata().is_err() {
+        files::write_atomic(&file, CRICTL_TEXT.as_bytes(), 0o644)?;
         context.say(format!("wrote {CRICTL}"));
     }
     Ok(())
@@ -266,5 +274,18 @@ mod tests {
             (read("bridge").as_str(), read("loopback").as_str()),
             ("debian", "add-on")
         );
+    }
+
+    #[test]
+    fn the_hosts_crictl_configuration_stays() {
+        let root = tempfile::tempdir().expect("folder");
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let file = context.paths.at(CRICTL);
+        files::write_atomic(&context.paths.at("/usr/bin/crictl"), b"", 0o755).expect("written");
+        crictl(&context).expect("first");
+        assert_eq!(files::read_text(&file).expect("there"), CRICTL_TEXT);
+        std::fs::write(&file, "timeout: 30\n").expect("written");
+        crictl(&context).expect("second");
+        assert_eq!(files::read_text(&file).expect("there"), "timeout: 30\n");
     }
 }

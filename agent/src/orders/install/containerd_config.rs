@@ -1,21 +1,34 @@
-//! containerd's configuration as text: our settings in the tables of its generation, with the user's drop-ins merged over them.
-//! Merged here and not by containerd's own `imports`, since containerd 1.x replaces whole plugin tables instead of merging them.
+//! Generates containerd's configuration from three layers: the host's own settings, quorate's, and the drop-ins of the cluster file.
+//! They are merged here and not by containerd's `imports`, since containerd 1.x replaces whole plugin tables instead of merging them.
 
-use super::merge::{merge, set};
+use super::containerd_versions::{
+    CRI_ONE, IMAGES_TWO, PLUGIN_LISTS, RUNTIME_TWO, convert, names_below, version,
+};
+use super::merge::{leaves, merge, set, strings, take};
 use super::version::numbers;
 use quorate_proto::v1::Problem;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use toml_edit::{Array, DocumentMut, Item, Table};
 
-const HEADER: &str = "\
-# Written by quorate. Change it through the containerd drop-ins of the cluster file: edits here are replaced.
-";
+const WRITTEN: &str = "# Written by quorate";
+/// Followed by the digest of the rest of the file.
+const HEADER: &str = "# Written by quorate from the newest config.toml.quorate-backup and the cluster file. Content: ";
 pub const CNI_ADDONS: &str = "/opt/cni/bin";
 pub const CNI_DEBIAN: &str = "/usr/lib/cni";
-
-const CRI_ONE: &str = "io.containerd.grpc.v1.cri";
-const RUNTIME_TWO: &str = "io.containerd.cri.v1.runtime";
-const IMAGES_TWO: &str = "io.containerd.cri.v1.images";
+/// The kubelet and `ctr` connect to this socket, which has two names.
+const SOCKETS: [&str; 2] = [
+    "/run/containerd/containerd.sock",
+    "/var/run/containerd/containerd.sock",
+];
+/// Where the socket is set up to version 3, and from version 4.
+const SOCKET_SETTINGS: [&[&str]; 2] = [
+    &["grpc", "address"],
+    &["plugins", "io.containerd.server.v1.grpc", "address"],
+];
+const RUNC: &str = "io.containerd.runc.v2";
+const MIRRORS: [&str; 4] = ["plugins", CRI_ONE, "registry", "mirrors"];
+const CONFIG_PATH: [&str; 4] = ["plugins", CRI_ONE, "registry", "config_path"];
 
 /// Which tables a containerd reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +42,10 @@ pub enum Generation {
 impl Generation {
     /// From `containerd --version`: its third word is the version.
     pub fn parse(text: &str) -> Option<Self> {
-        let (major, minor, _) = numbers(text.split_whitespace().nth(2)?)?;
+        Self::of(numbers(text.split_whitespace().nth(2)?)?)
+    }
+
+    pub fn of((major, minor, _): (u32, u32, u32)) -> Option<Self> {
         match major {
             0 => None,
             1 => Some(Generation::One),
@@ -43,6 +59,14 @@ impl Generation {
         match self {
             Generation::One => 2,
             Generation::Two { .. } => 3,
+        }
+    }
+
+    /// The plugin that has the runtime and CNI settings.
+    fn runtime_plugin(self) -> &'static str {
+        match self {
+            Generation::One => CRI_ONE,
+            Generation::Two { .. } => RUNTIME_TWO,
         }
     }
 
@@ -64,17 +88,181 @@ pub struct Settings {
     pub restrict_oom_score_adj: bool,
 }
 
-/// The whole file.
-pub fn render(settings: &Settings, drop_ins: &BTreeMap<String, String>) -> Result<String, Problem> {
-    let mut merged = ours(settings);
+/// A configuration file of the host, with the files that it imports.
+#[derive(Debug, Default)]
+pub struct HostConfig {
+    pub main: Table,
+    pub imports: Vec<Import>,
+    /// One of the files is not readable by everyone. It may hold registry credentials.
+    pub private: bool,
+}
+
+#[derive(Debug)]
+pub struct Import {
+    pub pattern: String,
+    pub files: Vec<Table>,
+}
+
+impl HostConfig {
+    /// The main file with these imports merged in, in the given configuration version.
+    fn flatten<'a>(&'a self, imports: impl IntoIterator<Item = &'a Import>, to: i64) -> Table {
+        let mut merged = Table::new();
+        let imported = imports.into_iter().flat_map(|import| &import.files);
+        for file in std::iter::once(&self.main).chain(imported) {
+            let mut file = convert(file, to);
+            // containerd concatenates these lists.
+            for list in PLUGIN_LISTS {
+                let all = [strings(&merged, &[list]), strings(&file, &[list])].concat();
+                if !all.is_empty() {
+                    set(&mut file, &[list], Array::from_iter(all));
+                }
+            }
+            merge(&mut merged, &file);
+        }
+        merged.remove("imports");
+        merged
+    }
+
+    /// A setting by its path in version 2, whatever version the files have.
+    fn setting(&self, path: &[&str]) -> Option<String> {
+        strings(&self.flatten(&self.imports, 2), path).pop()
+    }
+
+    /// Where containerd stores images.
+    pub fn root(&self) -> String {
+        let root = self.setting(&["root"]);
+        root.unwrap_or_else(|| "/var/lib/containerd".to_owned())
+    }
+
+    pub fn sandbox_image(&self) -> Option<String> {
+        self.setting(&["plugins", CRI_ONE, "sandbox_image"])
+    }
+
+    pub fn snapshotter(&self) -> Option<String> {
+        self.setting(&["plugins", CRI_ONE, "containerd", "snapshotter"])
+    }
+
+    /// The folders that describe mirrors, separated by colons.
+    pub fn config_path(&self) -> Option<String> {
+        self.setting(&CONFIG_PATH)
+    }
+
+    /// The registries that have mirrors in the file itself.
+    pub fn mirrored(&self) -> Vec<String> {
+        names_below(&self.flatten(&self.imports, 2), &MIRRORS)
+    }
+
+    /// The socket, if it is not the one that the kubelet connects to.
+    pub fn other_socket(&self) -> Option<String> {
+        let mut sockets = SOCKET_SETTINGS.iter().filter_map(|it| self.setting(it));
+        sockets.find(|socket| !SOCKETS.contains(&socket.as_str()))
+    }
+
+    /// The host's settings that quorate's override, as `key = value`, apart from those that every default file has.
+    pub fn overridden(&self, generation: Generation) -> Vec<String> {
+        let mut file = self.flatten(&self.imports, generation.config_version());
+        let before = leaves(&file);
+        let settings = Settings {
+            generation,
+            systemd_cgroup: true,
+            sandbox_image: String::new(),
+            restrict_oom_score_adj: false,
+        };
+        impose(&mut file, &settings);
+        let after = leaves(&file);
+        let folders = strings(&file, &["plugins", RUNTIME_TWO, "cni", "bin_dirs"]);
+        let lost = before.iter().filter_map(|(path, value)| {
+            let key = path.last()?.as_str();
+            let watched = ["bin_dir", "conf_dir", "runtime_type"].contains(&key);
+            let usual = ["", CNI_DEBIAN].contains(&value.as_str()) || folders.contains(value);
+            (watched && !usual && after.get(path) != Some(value))
+                .then(|| format!("{key} = {value:?}"))
+        });
+        lost.collect()
+    }
+}
+
+/// Whether quorate generated this file and it has not been edited since. Earlier releases wrote no digest.
+pub fn is_generated(content: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(content);
+    match text.strip_prefix(HEADER).and_then(|it| it.split_once('\n')) {
+        Some((recorded, body)) => recorded == digest(body),
+        None => text.starts_with(WRITTEN),
+    }
+}
+
+fn digest(body: &str) -> String {
+    hex::encode(&Sha256::digest(body)[..8])
+}
+
+/// The whole file. An import of the host stays an import unless containerd would let it undo the result; then it is merged in.
+pub fn render(
+    settings: &Settings,
+    host: &HostConfig,
+    drop_ins: &BTreeMap<String, String>,
+) -> Result<String, Problem> {
+    let generation = settings.generation;
+    let mut above = Table::new();
     for (name, text) in drop_ins {
         let drop_in = text
             .parse::<DocumentMut>()
             .map_err(|error| refused(name, format!("it is no TOML: {}", error.message())))?;
-        fits(settings.generation, name, drop_in.as_table())?;
-        merge(&mut merged, drop_in.as_table());
+        fits(generation, name, drop_in.as_table())?;
+        merge(&mut above, drop_in.as_table());
     }
-    Ok(format!("{HEADER}{}", DocumentMut::from(merged)))
+    // Version 4 has the same CRI tables as version 3.
+    let file_version = match generation {
+        Generation::One => generation.config_version(),
+        Generation::Two { .. } => generation.config_version().max(version(&host.main)),
+    };
+    let layered = |imports: Vec<&Import>| {
+        let mut file = host.flatten(imports, file_version);
+        impose(&mut file, settings);
+        let cni = |key| ["plugins", RUNTIME_TWO, "cni", key];
+        // containerd refuses to have both.
+        if !strings(&above, &cni("bin_dir")).is_empty() {
+            take(&mut file, &cni("bin_dirs"));
+        }
+        merge(&mut file, &above);
+        set(&mut file, &["version"], file_version);
+        file
+    };
+    let complete = layered(host.imports.iter().collect());
+    one_way_to_mirrors(&complete)?;
+    let stays = |import: &&Import| import.files.iter().all(|it| agrees(it, &complete));
+    let (kept, merged): (Vec<_>, Vec<_>) = host.imports.iter().partition(stays);
+    let mut file = layered(merged);
+    if !kept.is_empty() {
+        let patterns = kept.iter().map(|import| import.pattern.clone());
+        let patterns: Array = patterns.chain(strings(&above, &["imports"])).collect();
+        set(&mut file, &["imports"], patterns);
+    }
+    let body = DocumentMut::from(file).to_string();
+    Ok(format!("{HEADER}{}\n{body}", digest(&body)))
+}
+
+/// Whether containerd can import this file over the complete configuration without changing it.
+fn agrees(import: &Table, complete: &Table) -> bool {
+    let ours = version(complete);
+    let replaces_tables = ours == 2 && import.contains_key("plugins");
+    let complete = leaves(complete);
+    let same = |(path, value): (&Vec<String>, &String)| {
+        value.is_empty() || complete.get(path) == Some(value)
+    };
+    !replaces_tables && leaves(import).iter().all(same)
+}
+
+fn one_way_to_mirrors(file: &Table) -> Result<(), Problem> {
+    let file = convert(file, 2);
+    if strings(&file, &CONFIG_PATH).is_empty() || names_below(&file, &MIRRORS).is_empty() {
+        return Ok(());
+    }
+    Err(Problem::new(
+        "containerd-config",
+        "containerd does not accept registry.mirrors together with registry.config_path",
+    )
+    .because("the host's configuration and the drop-ins of the cluster file together set both")
+    .next("remove one of them, or set config_path = \"\" in the drop-in that has the mirrors"))
 }
 
 fn refused(name: &str, reason: String) -> Problem {
@@ -114,205 +302,68 @@ fn fits(generation: Generation, name: &str, drop_in: &Table) -> Result<(), Probl
     }
 }
 
-fn ours(settings: &Settings) -> Table {
-    let mut file = Table::new();
-    set(
-        &mut file,
-        &["version"],
-        settings.generation.config_version(),
-    );
-    let cri = match settings.generation {
-        Generation::One => CRI_ONE,
-        Generation::Two { .. } => RUNTIME_TWO,
-    };
+/// Lays quorate's settings over the host's.
+fn impose(file: &mut Table, settings: &Settings) {
+    let generation = settings.generation;
+    let cri = generation.runtime_plugin();
+    // Docker's package disables the CRI plugin.
+    let mut disabled = strings(file, &["disabled_plugins"]);
+    disabled.retain(|name| ![CRI_ONE, RUNTIME_TWO, IMAGES_TWO].contains(&name.as_str()));
+    if file.remove("disabled_plugins").is_some() && !disabled.is_empty() {
+        set(file, &["disabled_plugins"], Array::from_iter(disabled));
+    }
+    for setting in SOCKET_SETTINGS {
+        if !strings(file, setting).is_empty() {
+            set(file, setting, SOCKETS[0]);
+        }
+    }
+    // A setting of the legacy runtime. With runc v2 it keeps the CRI plugin from starting.
+    take(file, &["plugins", cri, "systemd_cgroup"]);
     if !settings.sandbox_image.is_empty() {
-        let path: &[&str] = match settings.generation {
+        let path: &[&str] = match generation {
             Generation::One => &["plugins", CRI_ONE, "sandbox_image"],
             Generation::Two { .. } => &["plugins", IMAGES_TWO, "pinned_images", "sandbox"],
         };
-        set(&mut file, path, settings.sandbox_image.as_str());
+        set(file, path, settings.sandbox_image.as_str());
     }
     if settings.restrict_oom_score_adj {
-        set(&mut file, &["plugins", cri, "restrict_oom_score_adj"], true);
+        set(file, &["plugins", cri, "restrict_oom_score_adj"], true);
     }
+    let cni = |key| ["plugins", cri, "cni", key];
     let several = Generation::Two {
         many_cni_folders: true,
     };
-    if settings.generation == several {
-        let folders = Array::from_iter([CNI_ADDONS, CNI_DEBIAN]);
-        set(&mut file, &["plugins", cri, "cni", "bin_dirs"], folders);
+    if generation == several {
+        let mut hosts = [cni("bin_dir"), cni("bin_dirs")]
+            .map(|path| strings(file, &path))
+            .concat();
+        hosts.retain(|folder| folder != CNI_ADDONS && folder != CNI_DEBIAN);
+        let folders = [CNI_ADDONS, CNI_DEBIAN].map(str::to_owned).into_iter();
+        take(file, &cni("bin_dir"));
+        set(
+            file,
+            &cni("bin_dirs"),
+            Array::from_iter(folders.chain(hosts)),
+        );
     } else {
-        set(&mut file, &["plugins", cri, "cni", "bin_dir"], CNI_ADDONS);
+        set(file, &cni("bin_dir"), CNI_ADDONS);
     }
+    set(file, &cni("conf_dir"), "/etc/cni/net.d");
+    let runtimes = ["plugins", cri, "containerd", "runtimes"];
     set(
-        &mut file,
-        &["plugins", cri, "cni", "conf_dir"],
-        "/etc/cni/net.d",
+        file,
+        &[&runtimes[..], &["runc", "runtime_type"]].concat(),
+        RUNC,
     );
-    let runc = ["plugins", cri, "containerd", "runtimes", "runc"];
-    let below = |rest: &[&'static str]| [runc.as_slice(), rest].concat();
-    set(
-        &mut file,
-        &below(&["runtime_type"]),
-        "io.containerd.runc.v2",
-    );
-    set(
-        &mut file,
-        &below(&["options", "SystemdCgroup"]),
-        settings.systemd_cgroup,
-    );
-    file
+    // Wrappers of runc, such as NVIDIA's, need the kubelet's cgroup driver too.
+    for name in names_below(file, &runtimes) {
+        let below = |rest: &[&'static str]| [&runtimes[..], &[&name], rest].concat();
+        if strings(file, &below(&["runtime_type"])) == [RUNC] {
+            let driver = below(&["options", "SystemdCgroup"]);
+            set(file, &driver, settings.systemd_cgroup);
+        }
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn settings(version: &str) -> Settings {
-        Settings {
-            generation: Generation::parse(&format!(
-                "containerd github.com/containerd/containerd {version} x"
-            ))
-            .expect("a version"),
-            systemd_cgroup: true,
-            sandbox_image: "registry.k8s.io/pause:3.10".into(),
-            restrict_oom_score_adj: false,
-        }
-    }
-
-    fn drop_ins(files: &[(&str, &str)]) -> BTreeMap<String, String> {
-        let entry = |(name, text): &(&str, &str)| ((*name).to_owned(), (*text).to_owned());
-        files.iter().map(entry).collect()
-    }
-
-    #[test]
-    fn the_generation_is_read_from_the_version() {
-        let table = [
-            (
-                "containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1+deb12u3",
-                Some(Generation::One),
-            ),
-            (
-                "containerd containerd.io 1.7.25 bcc810d",
-                Some(Generation::One),
-            ),
-            (
-                "containerd github.com/containerd/containerd/v2 v2.0.5 fb4c30d",
-                Some(Generation::Two {
-                    many_cni_folders: false,
-                }),
-            ),
-            (
-                "containerd github.com/containerd/containerd/v2 v2.1.4 75cb2b7",
-                Some(Generation::Two {
-                    many_cni_folders: true,
-                }),
-            ),
-            ("containerd", None),
-            ("", None),
-        ];
-        for (text, expected) in table {
-            assert_eq!(Generation::parse(text), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn containerd_1_reads_version_2() {
-        let text = render(&settings("1.6.20~ds1"), &BTreeMap::new()).expect("text");
-        let expected = format!(
-            r#"{HEADER}version = 2
-
-[plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "registry.k8s.io/pause:3.10"
-
-[plugins."io.containerd.grpc.v1.cri".cni]
-bin_dir = "/opt/cni/bin"
-conf_dir = "/etc/cni/net.d"
-
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
-runtime_type = "io.containerd.runc.v2"
-
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
-SystemdCgroup = true
-"#
-        );
-        assert_eq!(text, expected);
-    }
-
-    #[test]
-    fn containerd_2_reads_version_3() {
-        let text = render(&settings("v2.1.4"), &BTreeMap::new()).expect("text");
-        for line in [
-            "version = 3",
-            r#"[plugins."io.containerd.cri.v1.images".pinned_images]"#,
-            r#"sandbox = "registry.k8s.io/pause:3.10""#,
-            r#"bin_dirs = ["/opt/cni/bin", "/usr/lib/cni"]"#,
-            r#"[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]"#,
-        ] {
-            assert!(text.contains(line), "{line} in\n{text}");
-        }
-        let older = render(&settings("v2.0.5"), &BTreeMap::new()).expect("text");
-        assert!(older.contains(r#"bin_dir = "/opt/cni/bin""#), "{older}");
-    }
-
-    #[test]
-    fn drop_ins_are_merged_in_order_and_win() {
-        let files = drop_ins(&[
-            (
-                "10-mirror.toml",
-                "# ours\n[plugins.\"io.containerd.grpc.v1.cri\".registry]\nconfig_path = \"/etc/containerd/certs.d\" # here\n\
-                 [plugins.\"io.containerd.grpc.v1.cri\".containerd.runtimes.runc.options]\nSystemdCgroup = false\n",
-            ),
-            (
-                "20-inline.toml",
-                "version = 2\nplugins.\"io.containerd.grpc.v1.cri\" = { restrict_oom_score_adj = true, cni = { bin_dir = \"/x\" } }\n\
-                 [[stream_processors]]\nid = \"one\"\n",
-            ),
-        ]);
-        let text = render(&settings("1.6.20"), &files).expect("text");
-        let merged: DocumentMut = text.parse().expect("parses again");
-        let cri = &merged["plugins"][CRI_ONE];
-        assert_eq!(
-            cri["sandbox_image"].as_str(),
-            Some("registry.k8s.io/pause:3.10")
-        );
-        assert_eq!(
-            cri["registry"]["config_path"].as_str(),
-            Some("/etc/containerd/certs.d")
-        );
-        let runc = &cri["containerd"]["runtimes"]["runc"];
-        assert_eq!(runc["runtime_type"].as_str(), Some("io.containerd.runc.v2"));
-        assert_eq!(runc["options"]["SystemdCgroup"].as_bool(), Some(false));
-        assert_eq!(cri["restrict_oom_score_adj"].as_bool(), Some(true));
-        assert_eq!(cri["cni"]["bin_dir"].as_str(), Some("/x"));
-        assert_eq!(cri["cni"]["conf_dir"].as_str(), Some("/etc/cni/net.d"));
-        assert_eq!(merged["stream_processors"][0]["id"].as_str(), Some("one"));
-        assert!(!text.contains("# here"), "{text}");
-    }
-
-    #[test]
-    fn a_drop_in_that_would_have_no_effect_is_refused() {
-        let table = [
-            ("1.6.20", "not toml", "no TOML"),
-            ("1.6.20", "version = 3", "version 3"),
-            ("v2.0.0", "version = 2", "version 2"),
-            ("1.6.20", "version = '2'", "version '2'"),
-            (
-                "v2.0.0",
-                "[plugins.\"io.containerd.grpc.v1.cri\"]\nx = 1",
-                "does not read",
-            ),
-            (
-                "1.7.0",
-                "[plugins.'io.containerd.cri.v1.runtime'.cni]\nx = 1",
-                "does not read",
-            ),
-        ];
-        for (version, text, reason) in table {
-            let files = drop_ins(&[("x.toml", text)]);
-            let problem = render(&settings(version), &files).expect_err(text);
-            assert!(problem.what.contains(reason), "{problem}");
-            assert_eq!(problem.r#where, "x.toml");
-        }
-    }
-}
+mod tests;

@@ -79,10 +79,14 @@ impl Plan {
         }
     }
 
+    /// The packages of the chosen artifacts, which may only provide the wanted names.
     fn wanted_files(&self) -> Vec<String> {
-        let chosen =
-            |(name, way): (&String, &Way)| matches!(way, Way::Artifact(_)).then(|| name.clone());
-        self.ways.iter().filter_map(chosen).collect()
+        let is_chosen = |file: &&ArtifactRef| {
+            let way = Way::Artifact(file.digest.clone());
+            self.ways.values().any(|it| *it == way)
+        };
+        let chosen = self.files.iter().filter(is_chosen);
+        chosen.map(|file| file.package.clone()).collect()
     }
 
     fn names(&self) -> Vec<String> {
@@ -171,7 +175,7 @@ fn explain(problem: Problem, closure: &Closure, apt: bool) -> Problem {
         ))
 }
 
-/// Checks that every package is there, and holds them if asked. A name that another package provides cannot be held.
+/// Checks that every package is there, and holds them if asked. Of a provided name, the provider is held.
 async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Problem> {
     let now = Installed::read().await?;
     let packaged = plan.ways.keys().filter(|name| plan.comes_as_package(name));
@@ -196,7 +200,8 @@ async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Pr
     }
     let loose: Vec<String> = packaged
         .into_iter()
-        .filter(|name| now.version(name).is_some() && !now.held(name))
+        .filter_map(|name| now.provider(name))
+        .filter(|name| !now.held(name))
         .map(str::to_owned)
         .collect();
     if !loose.is_empty() {

@@ -17,6 +17,16 @@ struct Seen {
     /// Seconds and nanoseconds.
     changed: (i64, i64),
     digest: String,
+    #[serde(default)]
+    origin: Origin,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub enum Origin {
+    /// The file was there, and may belong to the administrator.
+    #[default]
+    Found,
+    Installed,
 }
 
 /// By path.
@@ -41,25 +51,39 @@ impl Digests {
 
     pub fn of(&self, path: &Path, is: &Metadata) -> Option<String> {
         let seen = self.seen.get(path.to_str()?)?;
-        (*seen == Seen::now(is, &seen.digest)).then(|| seen.digest.clone())
+        (*seen == Seen::now(is, &seen.digest, seen.origin)).then(|| seen.digest.clone())
+    }
+
+    /// Whether quorate installed this very file.
+    pub fn is_installed(&self, path: &Path) -> bool {
+        let seen = self.seen.get(&path.display().to_string());
+        let unchanged = path.metadata().is_ok_and(|is| self.of(path, &is).is_some());
+        unchanged && seen.is_some_and(|seen| seen.origin == Origin::Installed)
     }
 
     /// `is`: taken before the file was read, so that a change meanwhile is noticed.
-    pub fn remember(&mut self, path: &Path, is: &Metadata, digest: &str) -> Result<(), Problem> {
+    pub fn remember(
+        &mut self,
+        path: &Path,
+        is: &Metadata,
+        digest: &str,
+        origin: Origin,
+    ) -> Result<(), Problem> {
         self.seen
-            .insert(path.display().to_string(), Seen::now(is, digest));
+            .insert(path.display().to_string(), Seen::now(is, digest, origin));
         let bytes = serde_json::to_vec_pretty(&self.seen).unwrap_or_default();
         files::write_atomic(&self.file, &bytes, 0o600)
     }
 }
 
 impl Seen {
-    fn now(is: &Metadata, digest: &str) -> Self {
+    fn now(is: &Metadata, digest: &str, origin: Origin) -> Self {
         Seen {
             inode: is.ino(),
             size: is.size(),
             changed: (is.ctime(), is.ctime_nsec()),
             digest: digest.to_owned(),
+            origin,
         }
     }
 }
@@ -78,7 +102,9 @@ mod tests {
         fs::write(&program, "one").unwrap();
         let mut digests = Digests::load(&paths);
         assert_eq!(digests.of(&program, &is()), None);
-        digests.remember(&program, &is(), "sha256:1").unwrap();
+        digests
+            .remember(&program, &is(), "sha256:1", Origin::Found)
+            .unwrap();
         let known = Digests::load(&paths).of(&program, &is());
         assert_eq!(known.as_deref(), Some("sha256:1"));
 

@@ -5,6 +5,8 @@ use serde_json::Value;
 
 /// Where kubeadm's etcd keeps its data unless the user says otherwise.
 const ETCD_DATA: &str = "/var/lib/etcd";
+/// kubeadm's default `imageRepository`.
+pub const DEFAULT_REPOSITORY: &str = "registry.k8s.io";
 
 #[derive(Debug, Default)]
 pub struct Documents(Vec<Value>);
@@ -40,6 +42,13 @@ impl Documents {
         self.field("ClusterConfiguration", &["etcd", "local", "dataDir"])
             .and_then(Value::as_str)
             .unwrap_or(ETCD_DATA)
+    }
+
+    pub fn image_repository(&self) -> &str {
+        self.field("ClusterConfiguration", &["imageRepository"])
+            .and_then(Value::as_str)
+            .filter(|repository| !repository.is_empty())
+            .unwrap_or(DEFAULT_REPOSITORY)
     }
 
     /// The last document of a kind that has the field wins, as when they are merged.

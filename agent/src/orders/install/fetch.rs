@@ -22,13 +22,24 @@ impl Fetches {
         context: &Context,
         artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
     ) -> Self {
+        let mut fetches = Fetches::default();
+        fetches.add(context, artifacts);
+        fetches
+    }
+
+    /// Starts those that are not under way yet.
+    pub fn add<'a>(
+        &mut self,
+        context: &Context,
+        artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
+    ) {
         let gate = Arc::new(Semaphore::new(AT_ONCE));
-        let mut fetches = BTreeMap::new();
-        let mut bytes = 0;
+        let (mut count, mut bytes) = (0, 0);
         for artifact in artifacts {
-            if fetches.contains_key(&artifact.digest) {
+            if self.0.contains_key(&artifact.digest) {
                 continue;
             }
+            count += 1;
             bytes += artifact.size;
             let (gate, source) = (gate.clone(), context.artifacts.clone());
             let wanted = artifact.clone();
@@ -36,16 +47,13 @@ impl Fetches {
                 let _turn = gate.acquire_owned().await.map_err(stopped)?;
                 source.fetch(&wanted).await
             });
-            fetches.insert(artifact.digest.clone(), AbortOnDropHandle::new(download));
+            self.0
+                .insert(artifact.digest.clone(), AbortOnDropHandle::new(download));
         }
-        if !fetches.is_empty() {
+        if count > 0 {
             let mebibytes = bytes.div_ceil(1024 * 1024);
-            context.say(format!(
-                "fetching {} artifacts, {mebibytes} MiB",
-                fetches.len()
-            ));
+            context.say(format!("fetching {count} artifacts, {mebibytes} MiB"));
         }
-        Fetches(fetches)
     }
 
     /// Waits for one of the artifacts that were started.

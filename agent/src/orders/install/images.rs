@@ -1,24 +1,30 @@
-//! Container images from archives, so that no registry is needed when the node joins.
+//! Container images from archives, so that no registry is needed when the node joins. A tag is up to date only if it still has the digest
+//! that it had when the right archive was imported. Of several archives with the same tag, the last one in the order wins.
 
+mod backoff;
+
+use super::containerd_host;
 use super::fetch::Fetches;
 use super::packages::of_kind;
 use crate::context::Context;
-use crate::host::service;
 use crate::host::tool::Tool;
+use crate::host::{files, service};
+use crate::paths::Paths;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
-use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::sync::Arc;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 /// Unpacking is bound by the disk: more at once is slower.
 const AT_ONCE: usize = 2;
 /// A gigabyte on a slow disk.
 const IMPORT: Duration = Duration::from_secs(600);
+/// The kubelet's garbage collection skips images with this label, from containerd 1.6.22 and 1.7.3.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
-const ARE_PINNED: &str = "labels.\"io.cri-containerd.pinned\"==pinned";
 /// What only a member of the control plane runs.
 const CONTROL_PLANE: [&str; 4] = [
     "kube-apiserver",
@@ -27,19 +33,79 @@ const CONTROL_PLANE: [&str; 4] = [
     "etcd",
 ];
 
-/// The archives that this node needs and does not hold yet.
-pub fn needed(
-    artifacts: &[ArtifactRef],
-    member: bool,
-    there: &BTreeSet<String>,
-) -> Vec<ArtifactRef> {
+/// What containerd holds: tag -> digest.
+type Listing = BTreeMap<String, String>;
+/// What was imported on this node, by tag.
+type Imports = BTreeMap<String, Imported>;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Imported {
+    /// The digest of the artifact.
+    archive: String,
+    /// The digest that containerd gave the tag.
+    digest: String,
+}
+
+fn imports_file(paths: &Paths) -> PathBuf {
+    paths.state().join("images.json")
+}
+
+/// If the record cannot be read, everything is imported again.
+fn imports(paths: &Paths) -> Imports {
+    let bytes = files::read(&imports_file(paths)).unwrap_or_default();
+    serde_json::from_slice(&bytes).unwrap_or_default()
+}
+
+/// The archives for this node's role, in the order of the list.
+pub fn for_role(artifacts: &[ArtifactRef], member: bool) -> Vec<&ArtifactRef> {
     of_kind(artifacts, ArtifactKind::Image)
         .filter(|archive| member || !control_plane_only(archive))
-        .filter(|archive| {
-            archive.images.is_empty() || !archive.images.iter().all(|image| there.contains(image))
-        })
-        .cloned()
         .collect()
+}
+
+/// The archives that have to be imported.
+pub async fn needed(paths: &Paths, archives: &[&ArtifactRef]) -> Vec<ArtifactRef> {
+    outdated(
+        archives,
+        &imports(paths),
+        &listing().await.unwrap_or_default(),
+    )
+}
+
+/// The archive that each tag is to come from.
+fn sources<'a>(archives: &[&'a ArtifactRef]) -> BTreeMap<&'a String, &'a String> {
+    let tags = |archive: &&'a ArtifactRef| {
+        let digest = &archive.digest;
+        archive.images.iter().map(move |tag| (tag, digest))
+    };
+    archives.iter().flat_map(tags).collect()
+}
+
+fn outdated(archives: &[&ArtifactRef], imports: &Imports, there: &Listing) -> Vec<ArtifactRef> {
+    let sources = sources(archives);
+    let mut needed: Vec<ArtifactRef> = Vec::new();
+    for archive in archives {
+        let is_current = |tag: &String| {
+            let imported = imports.get(tag).filter(|it| it.archive == archive.digest);
+            // Importing an older archive moves the tag back.
+            imported.is_some_and(|it| there.get(tag) == Some(&it.digest))
+                && !needed.iter().any(|older| older.images.contains(tag))
+        };
+        let tags = archive.images.iter();
+        let mut own = tags.filter(|tag| sources.get(tag) == Some(&&archive.digest));
+        if archive.images.is_empty() || !own.all(is_current) {
+            needed.push((*archive).clone());
+        }
+    }
+    needed
+}
+
+/// The imported tags that containerd no longer has, or has with other content. `None` if nothing was imported or containerd is down.
+pub async fn lost(paths: &Paths) -> Option<Vec<String>> {
+    let mut imports = Some(imports(paths)).filter(|it| !it.is_empty())?;
+    let there = listing().await.ok()?;
+    imports.retain(|tag, imported| there.get(tag) != Some(&imported.digest));
+    Some(imports.into_keys().collect())
 }
 
 fn control_plane_only(archive: &ArtifactRef) -> bool {
@@ -55,21 +121,24 @@ fn base_name(image: &str) -> &str {
 
 /// The tags that containerd lists; empty when it does not run, as before it is installed.
 pub async fn listed() -> BTreeSet<String> {
-    // Asked first, as ctr waits ten seconds for a socket that is not there.
-    let state = service::active_state("containerd.service").await;
-    if !state.is_ok_and(|state| state == "active") {
-        return BTreeSet::new();
-    }
-    tags(&[]).await
+    listing().await.unwrap_or_default().into_keys().collect()
 }
 
-/// Of all images, or of those that fit a filter.
-async fn tags(filter: &[&str]) -> BTreeSet<String> {
-    let list = ctr(&["images", "ls", "-q"]).args(filter.iter().copied());
-    match list.run().await {
-        Ok(output) if output.success() => output.stdout.lines().map(str::to_owned).collect(),
-        Ok(_) | Err(_) => BTreeSet::new(),
+async fn listing() -> Result<Listing, Problem> {
+    // Asked first, as ctr waits ten seconds for a socket that is not there.
+    if service::active_state("containerd.service").await? != "active" {
+        return Err(
+            Problem::new("containerd-silent", "containerd is not running")
+                .next("on the node: systemctl status containerd"),
+        );
     }
+    let table = ctr(&["images", "ls"]).ok().await?.stdout;
+    // The columns begin with REF, TYPE and DIGEST.
+    let rows = table.lines().skip(1).filter_map(|row| {
+        let mut words = row.split_whitespace().map(str::to_owned);
+        Some((words.next()?, words.nth(1)?))
+    });
+    Ok(rows.collect())
 }
 
 fn ctr(arguments: &[&str]) -> Tool<'static> {
@@ -78,82 +147,134 @@ fn ctr(arguments: &[&str]) -> Tool<'static> {
         .args(arguments.iter().copied())
 }
 
-/// Each import starts as soon as its archive is here; afterwards every tag must be listed.
+/// Imports what is outdated, pins it, and records it last, so that an interrupted run is repeated.
 pub async fn bring(
+    context: &Context,
+    archives: &[&ArtifactRef],
+    fetches: &mut Fetches,
+) -> Result<(), Problem> {
+    let paths = &context.paths;
+    let (recorded, before) = (imports(paths), listing().await?);
+    let needed = outdated(archives, &recorded, &before);
+    fetches.add(context, &needed);
+    import_all(context, &needed, fetches).await?;
+    let after = listing().await?;
+    let (mut imports, mut replaced) = (Imports::new(), Vec::new());
+    for (tag, archive) in sources(archives) {
+        let digest = after.get(tag).ok_or_else(|| absent(tag))?.clone();
+        let previous = recorded.get(tag).map(|it| &it.digest).or(before.get(tag));
+        if previous.is_some_and(|previous| *previous != digest) {
+            context.say(format!(
+                "{tag} is now {digest}; running containers keep the old image until they restart"
+            ));
+            replaced.push(tag.as_str());
+        }
+        if needed.iter().any(|it| it.images.contains(tag)) {
+            ctr(&["images", "label", tag, PINNED]).ok().await?;
+        }
+        let archive = archive.clone();
+        imports.insert(tag.clone(), Imported { archive, digest });
+    }
+    backoff::reset(context, &replaced).await?;
+    if imports == recorded {
+        return Ok(());
+    }
+    let bytes = serde_json::to_vec_pretty(&imports).unwrap_or_default();
+    files::write_atomic(&imports_file(paths), &bytes, 0o600)
+}
+
+/// Each import starts as soon as its archive is here, but after earlier ones that have one of its tags.
+async fn import_all(
     context: &Context,
     needed: &[ArtifactRef],
     fetches: &mut Fetches,
 ) -> Result<(), Problem> {
-    let gate = Arc::new(Semaphore::new(AT_ONCE));
-    let mut imports = JoinSet::new();
+    let snapshotter = containerd_host::current(&context.paths).snapshotter();
+    let mut running = JoinSet::new();
+    let mut tags = BTreeSet::new();
     for archive in needed {
         let path = fetches.take(archive).await?;
-        let turn = gate.clone().acquire_owned().await.map_err(stopped)?;
-        let name = archive.name.clone();
-        imports.spawn(async move {
-            let imported = import(&name, path).await;
-            drop(turn);
-            imported.map(|()| name)
-        });
+        let overlaps = archive.images.iter().any(|tag| tags.contains(tag));
+        wait(
+            context,
+            &mut running,
+            if overlaps { 0 } else { AT_ONCE - 1 },
+        )
+        .await?;
+        tags.extend(&archive.images);
+        running.spawn(import(archive.name.clone(), path, snapshotter.clone()));
     }
-    while let Some(import) = imports.join_next().await {
-        let name = import.map_err(stopped)??;
-        context.say(format!("imported the images of {name}"));
-    }
-    match needed.is_empty() {
-        true => Ok(()),
-        false => verify(needed, &listed().await),
-    }
+    wait(context, &mut running, 0).await
 }
 
-/// A kubelet that runs out of disk deletes images that nothing runs just then, the sandbox's among them, and where there is no
-/// registry they are gone for good. It leaves pinned ones (containerd 1.7 and later). Not only those that were imported just now are
-/// looked at: an earlier run may have been killed in between.
-pub async fn pin(artifacts: &[ArtifactRef], member: bool) -> Result<(), Problem> {
-    if of_kind(artifacts, ArtifactKind::Image).all(|archive| archive.images.is_empty()) {
-        return Ok(());
-    }
-    let pinned = tags(&[ARE_PINNED]).await;
-    let archives = needed(artifacts, member, &pinned);
-    let images = archives.iter().flat_map(|archive| &archive.images);
-    for image in images.filter(|image| !pinned.contains(*image)) {
-        ctr(&["images", "label", image, PINNED]).ok().await?;
+/// Waits until at most `left` imports are running.
+async fn wait(
+    context: &Context,
+    running: &mut JoinSet<Result<String, Problem>>,
+    left: usize,
+) -> Result<(), Problem> {
+    while running.len() > left
+        && let Some(import) = running.join_next().await
+    {
+        let name = import.map_err(stopped)??;
+        context.say(format!("imported the images of {name}"));
     }
     Ok(())
 }
 
-async fn import(name: &str, path: PathBuf) -> Result<(), Problem> {
+/// Returns the name of the archive.
+async fn import(
+    name: String,
+    path: PathBuf,
+    snapshotter: Option<String>,
+) -> Result<String, Problem> {
+    let failed = |problem: Problem| {
+        Problem { code: "image-import".into(), ..problem }
+            .at(&name)
+            .because("the archive is no OCI or Docker archive of this machine's architecture, or the disk is full")
+            .next("check the archive with `ctr images import` on a machine with containerd and add it again")
+    };
+    let plain = decompressed(&path).await.map_err(failed)?;
     ctr(&["images", "import"])
-        .arg(path.display().to_string())
+        .args(snapshotter.map(|name| format!("--snapshotter={name}")))
+        .arg(plain.as_ref().unwrap_or(&path).display().to_string())
         .timeout(IMPORT)
         .ok()
         .await
-        .map(|_| ())
-        .map_err(|problem| {
-            Problem { code: "image-import".into(), ..problem }
-                .at(name)
-                .because("the archive is no OCI or Docker archive of this machine's architecture, or the disk is full")
-                .next("check the archive with `ctr images import` on a machine with containerd and add it again")
-        })
+        .map_err(failed)?;
+    if let Some(plain) = plain {
+        files::remove(&plain)?;
+    }
+    Ok(name)
 }
 
-fn verify(needed: &[ArtifactRef], there: &BTreeSet<String>) -> Result<(), Problem> {
-    let wanted = needed.iter().flat_map(|archive| &archive.images);
-    let absent: Vec<&str> = wanted
-        .filter(|image| !there.contains(*image))
-        .map(String::as_str)
-        .collect();
-    if absent.is_empty() {
-        return Ok(());
+/// A plain copy beside the archive if it is compressed with gzip, which `ctr` of containerd 1.x does not read.
+async fn decompressed(archive: &Path) -> Result<Option<PathBuf>, Problem> {
+    let failed = |error| Problem::new("file", format!("cannot read an image archive: {error}"));
+    let mut magic = [0; 2];
+    let read = File::open(archive).and_then(|mut file| file.read_exact(&mut magic));
+    read.map_err(failed)?;
+    if magic != [0x1f, 0x8b] {
+        return Ok(None);
     }
-    let absent = absent.join(", ");
-    Err(Problem::new(
-        "image-absent",
-        format!("imported, but not listed: {absent}"),
-    )
-    .at("containerd")
-    .because("the artifact was added under other tags than its archive holds")
-    .next("list the archive's tags and add it again with these"))
+    // gzip writes its output to the name without the suffix, and removes this link.
+    let compressed = PathBuf::from(format!("{}.plain.gz", archive.display()));
+    files::remove(&compressed)?;
+    std::fs::hard_link(archive, &compressed).map_err(failed)?;
+    Tool::new("gzip")
+        .args(["--decompress", "--force", "--"])
+        .arg(compressed.display().to_string())
+        .timeout(IMPORT)
+        .ok()
+        .await?;
+    Ok(Some(compressed.with_extension("")))
+}
+
+fn absent(tag: &str) -> Problem {
+    Problem::new("image-absent", format!("imported, but not listed: {tag}"))
+        .at("containerd")
+        .because("the artifact was added under other tags than its archive holds")
+        .next("list the archive's tags and add it again with these")
 }
 
 fn stopped(reason: impl std::fmt::Display) -> Problem {
@@ -161,65 +282,4 @@ fn stopped(reason: impl std::fmt::Display) -> Problem {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn archive(name: &str, images: &[&str]) -> ArtifactRef {
-        ArtifactRef {
-            name: name.into(),
-            kind: ArtifactKind::Image as i32,
-            images: images.iter().map(|image| (*image).to_owned()).collect(),
-            ..ArtifactRef::default()
-        }
-    }
-
-    #[test]
-    fn only_what_this_node_runs_and_lacks() {
-        let artifacts = [
-            archive("api", &["registry.k8s.io/kube-apiserver:v1.33.13"]),
-            archive("etcd", &["localhost:5000/etcd:3.5.24-0"]),
-            archive("etcd-digest", &["registry.k8s.io/etcd@sha256:00"]),
-            archive("pause", &["registry.k8s.io/pause:3.10"]),
-            archive(
-                "all",
-                &["registry.k8s.io/etcd:1", "registry.k8s.io/kube-proxy:1"],
-            ),
-            archive("untold", &[]),
-            ArtifactRef {
-                name: "program".into(),
-                ..archive("x", &[])
-            },
-        ];
-        let mut artifacts = artifacts;
-        artifacts[6].kind = ArtifactKind::Binary as i32;
-        type Row<'a> = (bool, &'a [&'a str], &'a [&'a str]);
-        let table: [Row; 3] = [
-            (
-                true,
-                &[],
-                &["api", "etcd", "etcd-digest", "pause", "all", "untold"],
-            ),
-            (false, &[], &["pause", "all", "untold"]),
-            (
-                false,
-                &["registry.k8s.io/pause:3.10", "registry.k8s.io/etcd:1"],
-                &["all", "untold"],
-            ),
-        ];
-        for (member, there, expected) in table {
-            let there = there.iter().map(|image| (*image).to_owned()).collect();
-            let needed = needed(&artifacts, member, &there);
-            let names: Vec<&str> = needed.iter().map(|archive| archive.name.as_str()).collect();
-            assert_eq!(names, expected, "member {member}");
-        }
-    }
-
-    #[test]
-    fn a_tag_that_did_not_arrive_is_named() {
-        let needed = [archive("pause", &["a:1", "b:2"])];
-        let there = BTreeSet::from(["a:1".to_owned()]);
-        let problem = verify(&needed, &there).expect_err("b is absent");
-        assert!(problem.what.contains("b:2"), "{problem}");
-        assert!(!problem.what.contains("a:1"), "{problem}");
-    }
-}
+mod tests;

@@ -10,8 +10,8 @@ const FORMAT: &str =
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Installed {
     packages: BTreeMap<String, Package>,
-    /// Virtual name -> version it is provided with, empty without one.
-    provided: BTreeMap<String, String>,
+    /// Virtual name -> the package that provides it, and the version it is provided with, empty without one.
+    provided: BTreeMap<String, (String, String)>,
     /// Packages that an interrupted dpkg left half done.
     pub broken: Vec<String>,
 }
@@ -43,8 +43,10 @@ impl Installed {
             match state {
                 "installed" | "triggers-awaited" | "triggers-pending" => {
                     installed.add(name, version, want == "hold");
-                    for (name, version) in provides(fields.next().unwrap_or_default()) {
-                        installed.provided.insert(name, version);
+                    for (provided, version) in provides(fields.next().unwrap_or_default()) {
+                        installed
+                            .provided
+                            .insert(provided, (name.to_owned(), version));
                     }
                 }
                 "half-installed" | "unpacked" | "half-configured" => {
@@ -77,7 +79,13 @@ impl Installed {
     /// The version under which the name is there, by itself or through another package.
     pub fn answers_to(&self, name: &str) -> Option<&str> {
         self.version(name)
-            .or_else(|| self.provided.get(name).map(String::as_str))
+            .or_else(|| self.provided.get(name).map(|it| it.1.as_str()))
+    }
+
+    /// The installed package that has this name or provides it, as Docker's containerd.io provides containerd.
+    pub fn provider<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        let own = self.packages.contains_key(name).then_some(name);
+        own.or_else(|| self.provided.get(name).map(|it| it.0.as_str()))
     }
 }
 
@@ -125,6 +133,7 @@ dbus\t1.14\tinstall\ttriggers-pending\tdefault-dbus-system-bus (= 1.14), dbus-bi
         let installed = Installed::parse(LISTING);
         assert_eq!(installed.version("containerd"), None);
         assert_eq!(installed.answers_to("containerd"), Some(""));
+        assert_eq!(installed.provider("containerd"), Some("containerd.io"));
         assert_eq!(
             installed.answers_to("default-dbus-system-bus"),
             Some("1.14")

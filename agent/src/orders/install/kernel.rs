@@ -8,7 +8,10 @@ use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 
 const MODULES_FILE: &str = "/etc/modules-load.d/quorate.conf";
-const SYSCTL_FILE: &str = "/etc/sysctl.d/99-quorate.conf";
+/// Files are applied in the order of their names, and /etc/sysctl.conf is linked as 99-sysctl.conf.
+const SYSCTL_FILE: &str = "/etc/sysctl.d/zz-quorate.conf";
+/// Where earlier releases wrote it.
+const OLD_SYSCTL_FILE: &str = "/etc/sysctl.d/99-quorate.conf";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Module {
@@ -63,6 +66,11 @@ pub fn is_ignored(ignored: &[String], check: &str) -> bool {
         .any(|name| name.eq_ignore_ascii_case("all") || name.eq_ignore_ascii_case(check))
 }
 
+/// Whether quorate has prepared this host for a kubelet.
+pub fn was_prepared(paths: &Paths) -> bool {
+    paths.at(MODULES_FILE).exists()
+}
+
 pub async fn prepare(context: &Context, ignored: &[String]) -> Result<(), Problem> {
     write(context, MODULES_FILE, &modules_text())?;
     for module in MODULES {
@@ -70,17 +78,20 @@ pub async fn prepare(context: &Context, ignored: &[String]) -> Result<(), Proble
     }
     routers::keep(context)?;
     write(context, SYSCTL_FILE, &sysctl_text())?;
+    files::remove(&context.paths.at(OLD_SYSCTL_FILE))?;
     for (key, value) in SYSCTLS {
         set(context, key, value)?;
     }
     Ok(())
 }
 
-pub(super) fn write(context: &Context, path: &str, text: &str) -> Result<(), Problem> {
-    if files::write_if_changed(&context.paths.at(path), text.as_bytes(), 0o644)? {
+/// Returns whether the file changed.
+pub(super) fn write(context: &Context, path: &str, text: &str) -> Result<bool, Problem> {
+    let wrote = files::write_if_changed(&context.paths.at(path), text.as_bytes(), 0o644)?;
+    if wrote {
         context.say(format!("wrote {path}"));
     }
-    Ok(())
+    Ok(wrote)
 }
 
 fn modules_text() -> String {
@@ -191,7 +202,7 @@ mod tests {
             said.lines(),
             [
                 "wrote /etc/modules-load.d/quorate.conf",
-                "wrote /etc/sysctl.d/99-quorate.conf",
+                "wrote /etc/sysctl.d/zz-quorate.conf",
                 "net.ipv4.ip_forward = 1",
                 "net.bridge.bridge-nf-call-ip6tables = 1",
             ]

@@ -1,6 +1,6 @@
 //! Where each wanted package comes from: what is installed, an artifact, a delivered binary, or the apt source.
 
-use super::installed::Installed;
+use super::installed::{Installed, provides};
 use super::version::{asked, compare, is_asked};
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, ClusterConfig, Problem};
 use std::cmp::Ordering;
@@ -53,7 +53,12 @@ pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
     {
         return Way::Present;
     }
-    if let Some(artifact) = artifact {
+    let provider = || {
+        asked
+            .is_none()
+            .then(|| provider(offer.artifacts, package))?
+    };
+    if let Some(artifact) = artifact.or_else(provider) {
         return Way::Artifact(artifact.digest.clone());
     }
     if program(offer.artifacts, package, cluster).is_some() {
@@ -86,6 +91,17 @@ fn newest<'a>(
     of_kind(artifacts, ArtifactKind::Deb)
         .filter(|artifact| artifact.package == package)
         .filter(|artifact| asked.is_none_or(|asked| is_asked(&artifact.version, asked)))
+        .max_by(|one, other| compare(&one.version, &other.version))
+}
+
+/// The newest artifact that provides the name, as Docker's containerd.io provides containerd.
+fn provider<'a>(artifacts: &'a [ArtifactRef], package: &str) -> Option<&'a ArtifactRef> {
+    of_kind(artifacts, ArtifactKind::Deb)
+        .filter(|artifact| {
+            provides(&artifact.provides)
+                .iter()
+                .any(|it| it.0 == package)
+        })
         .max_by(|one, other| compare(&one.version, &other.version))
 }
 
@@ -383,5 +399,24 @@ mod tests {
             .map(|artifact| format!("{} {}", artifact.package, artifact.version))
             .collect();
         assert_eq!(names, ["runc 1.1.12"]);
+    }
+
+    #[test]
+    fn dockers_package_stands_in_for_containerd() {
+        let artifacts = [ArtifactRef {
+            provides: "containerd, runc".into(),
+            ..deb("containerd.io", "1.7.25-1")
+        }];
+        for (there, expected) in [
+            (&[][..], "sha256:containerd.io1.7.25-1"),
+            (&[("containerd", "1.6.20")], "present"),
+        ] {
+            let offer = Offer {
+                installed: &installed(there),
+                artifacts: &artifacts,
+                apt: false,
+            };
+            assert_eq!(kind(&way("containerd", &cluster(), &offer)), expected);
+        }
     }
 }

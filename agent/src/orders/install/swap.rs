@@ -1,15 +1,21 @@
 //! Swap off, now and after the next boot: the kubelet refuses to start beside it.
 
+use super::{backups, kernel};
 use crate::context::Context;
 use crate::host::tool::Tool;
 use crate::host::{files, service};
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 const FSTAB: &str = "/etc/fstab";
-const BACKUP: &str = "/etc/fstab.quorate-backup";
+/// systemd applies it to every swap unit: the administrator's own, and those generated for zram, GPT partitions and fstab.
+const UNITS_DROPIN: &str = "/etc/systemd/system/swap.d/quorate.conf";
+const UNITS_DROPIN_TEXT: &str = "\
+# Written by quorate. Swap units are skipped while this file exists, because the kubelet does not start with swap.
+[Unit]
+ConditionPathExists=!/etc/systemd/system/swap.d/quorate.conf
+";
 const MARK: &str = "# no swap beside the kubelet (quorate): ";
 /// There where systemd runs.
 const BOOTED: &str = "/run/systemd/system";
@@ -21,8 +27,10 @@ const SWAPOFF: Duration = Duration::from_secs(300);
 pub async fn off(context: &Context) -> Result<(), Problem> {
     let active = active(&context.paths)?;
     let listed = out_of_fstab(context, &active)?;
-    // Also when nothing changed and swap is off just now: an earlier run may have been killed after it wrote.
-    if listed && context.paths.at(BOOTED).exists() {
+    let wrote = kernel::write(context, UNITS_DROPIN, UNITS_DROPIN_TEXT)?;
+    // Also when nothing changed: an earlier run may have been killed after it wrote.
+    let stale = wrote || listed || !active.is_empty();
+    if stale && context.paths.at(BOOTED).exists() {
         // By its units of before, systemd would turn swap on again together with the next service that starts.
         service::daemon_reload().await?;
     }
@@ -43,6 +51,18 @@ pub async fn off(context: &Context) -> Result<(), Problem> {
     }
     let what = format!("swap is still on: {}", left.join(", "));
     Err(still_on(Problem::new("swap-on", what), &left))
+}
+
+/// Whether swap is off and no unit will turn it on.
+pub fn stays_off(paths: &Paths) -> bool {
+    paths.at(UNITS_DROPIN).exists() && active(paths).is_ok_and(|devices| devices.is_empty())
+}
+
+/// Lets swap units start again, for a kubelet that tolerates swap.
+pub fn allow(context: &Context) -> Result<(), Problem> {
+    let file = context.paths.at(UNITS_DROPIN);
+    // The condition is evaluated when a unit starts, so systemd needs no reload.
+    files::remove(&file)
 }
 
 fn still_on(problem: Problem, devices: &[String]) -> Problem {
@@ -71,19 +91,20 @@ fn devices(swaps: &str) -> Vec<String> {
 fn out_of_fstab(context: &Context, active: &[String]) -> Result<bool, Problem> {
     let file = context.paths.at(FSTAB);
     let bytes = files::read_optional(&file)?.unwrap_or_default();
-    let before = String::from_utf8_lossy(&bytes);
+    // One character for each byte, so that the other lines survive in any encoding.
+    let before: String = bytes.iter().copied().map(char::from).collect();
     let Some(after) = without_swap(&before, active) else {
         return Ok(before.lines().any(|line| swap_of(line).is_some()));
     };
-    let backup = context.paths.at(BACKUP);
-    if files::read_optional(&backup)?.is_none() {
-        files::write_atomic(&backup, &bytes, 0o644)?;
+    let after: Vec<u8> = after.chars().flat_map(u8::try_from).collect();
+    match file.canonicalize() {
+        Ok(file) => {
+            backups::keep(context, &file)?;
+            files::write_like(&file, &file, &after)?;
+        }
+        Err(_) => files::write_atomic(&file, &after, 0o644)?,
     }
-    let mode = std::fs::metadata(&file).map_or(0o644, |meta| meta.permissions().mode() & 0o7777);
-    files::write_atomic(&file, after.as_bytes(), mode)?;
-    context.say(format!(
-        "{FSTAB}: no swap is turned on any more, former file in {BACKUP}"
-    ));
+    context.say(format!("{FSTAB}: swap is no longer turned on at boot"));
     Ok(true)
 }
 
@@ -112,7 +133,7 @@ fn without_swap(fstab: &str, active: &[String]) -> Option<String> {
 
 /// Device and options, if the line is one for swap.
 fn swap_of(line: &str) -> Option<(&str, &str)> {
-    let mut fields = line.split_whitespace();
+    let mut fields = line.split_ascii_whitespace();
     let device = fields.next().filter(|first| !first.starts_with('#'))?;
     let kind = fields.nth(1)?;
     (kind == "swap").then(|| (device, fields.next().unwrap_or("defaults")))
@@ -181,9 +202,41 @@ mod tests {
         std::fs::write(etc.join("fstab"), table).expect("write");
         let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
         off(&context).await.expect("first");
+        let first = said.lines();
         off(&context).await.expect("second");
-        assert_eq!(said.lines().len(), 1);
+        assert_eq!(said.lines(), first);
         let backup = std::fs::read_to_string(etc.join("fstab.quorate-backup"));
         assert_eq!(backup.expect("backup"), table);
+    }
+
+    #[tokio::test]
+    async fn a_linked_table_in_another_encoding_keeps_its_link_bytes_and_mode() {
+        use std::os::unix::fs::{PermissionsExt, symlink};
+        let root = tempfile::tempdir().expect("folder");
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (link, real) = (context.paths.at(FSTAB), context.paths.at("/etc/real"));
+        let share = b"//nas/m\xfcll /mnt cifs password=x 0 0\n";
+        let table = [&share[..], b"/swap.img none swap sw 0 0\n"].concat();
+        files::write_atomic(&real, &table, 0o600).expect("written");
+        symlink("real", &link).expect("linked");
+        off(&context).await.expect("off");
+        let after = files::read(&real).expect("there");
+        assert!(link.is_symlink() && after.starts_with(share));
+        assert!(after.ends_with(b"sw,noauto 0 0\n"));
+        for file in [&real, &backups::of(&real)[0]] {
+            let mode = file.metadata().expect("there").permissions().mode();
+            assert_eq!(mode & 0o777, 0o600);
+        }
+    }
+
+    #[tokio::test]
+    async fn swap_units_are_skipped_until_swap_is_allowed() {
+        let root = tempfile::tempdir().expect("folder");
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        off(&context).await.expect("off");
+        let text = files::read_text(&context.paths.at(UNITS_DROPIN)).expect("there");
+        assert!(text.contains(&format!("ConditionPathExists=!{UNITS_DROPIN}\n")));
+        allow(&context).expect("allowed");
+        assert!(!context.paths.at(UNITS_DROPIN).exists());
     }
 }

@@ -7,10 +7,9 @@
 use super::config::Config;
 use super::phase;
 use crate::context::Context;
-use crate::orders::install::containerd;
+use crate::orders::install::containerd_host;
 use crate::orders::install::images::listed as there;
 use crate::orders::preflight::{finding, images};
-use quorate_proto::kubeadm::tells_registries;
 use quorate_proto::v1::{Finding, Problem, Severity};
 use std::collections::BTreeSet;
 
@@ -19,9 +18,14 @@ const PULL: [&str; 3] = ["config", "images", "pull"];
 
 pub async fn complete(context: &Context, config: &Config) -> Result<(), Problem> {
     let listed = phase::ask(context, &LIST, &config.for_init()).await?;
-    let settings = std::fs::read_to_string(context.paths.at(containerd::CONFIG));
-    let registries = settings.is_ok_and(|text| tells_registries(&text));
-    let found = images::check(&context.paths, &wanted(&listed), registries).await;
+    let mut wanted = wanted(&listed);
+    // The exact tag, since containerd runs no other.
+    wanted.extend(
+        containerd_host::current(&context.paths)
+            .sandbox_image()
+            .filter(|it| is_comparable(it)),
+    );
+    let found = images::check(&context.paths, &wanted, false).await;
     unless_ignored(found, &context.cluster()?.ignore_preflight_errors)
 }
 
@@ -55,6 +59,12 @@ fn unless_ignored(found: Finding, ignored: &[String]) -> Result<(), Problem> {
         Severity::Fatal => Err(found.problem.unwrap_or_default()),
         Severity::Ok | Severity::Warning | Severity::Ignored | Severity::Unspecified => Ok(()),
     }
+}
+
+/// Whether containerd lists the image under this very name: it has a registry, and no digest.
+fn is_comparable(image: &str) -> bool {
+    let registry = image.split_once('/').map(|it| it.0);
+    registry.is_some_and(|it| it.contains(['.', ':'])) && !image.contains('@')
 }
 
 /// Which pause image runs is containerd's own setting.

@@ -2,6 +2,7 @@
 
 use super::finding::{fatal, ok, warning};
 use super::reach::{Answer, connect};
+use crate::orders::install::containerd_host;
 use crate::orders::install::images::listed;
 use crate::paths::Paths;
 use quorate_proto::kubeadm::is_image;
@@ -22,7 +23,7 @@ const DROP_INS: [&str; 2] = [
 /// A proxy, or a file that may name one.
 const OF_PROXY: [&str; 2] = ["_proxy=", "environmentfile="];
 
-/// `registries`: whether containerd's own settings tell it of registries.
+/// `registries`: whether the drop-ins of the cluster file tell containerd of registries.
 pub async fn check(paths: &Paths, images: &[String], registries: bool) -> Finding {
     let absent = match images {
         [] => BTreeSet::new(),
@@ -73,9 +74,17 @@ fn address(registry: &str) -> (&str, u32) {
 
 /// Whether containerd may get there where we do not: by a mirror or by a proxy.
 fn leads_around(paths: &Paths, registry: &str) -> bool {
-    let mirrors = paths.at(MIRRORS);
-    let mut named = ["_default", registry].into_iter();
-    named.any(|name| mirrors.join(name).is_dir()) || has_proxy(paths)
+    let config = containerd_host::current(paths);
+    let folders = config.config_path().unwrap_or_else(|| MIRRORS.to_owned());
+    let describes = |folder: &str| {
+        let mut named = ["_default", registry].into_iter();
+        named.any(|name| paths.at(folder).join(name).is_dir())
+    };
+    let mirrored = config
+        .mirrored()
+        .iter()
+        .any(|it| it == registry || it == "*");
+    mirrored || folders.split(':').any(describes) || has_proxy(paths)
 }
 
 fn has_proxy(paths: &Paths) -> bool {

@@ -105,15 +105,17 @@ pub fn judge_swap(devices: &[String], allowed: bool, installed: bool) -> Finding
         fatal(
             NAME,
             problem
-                .because("something turned it on again after it was taken out of /etc/fstab")
-                .next("find and stop what does: `systemctl --type swap`, zram, dphys-swapfile"),
+                .because("something turned it on again after the installation")
+                .next(
+                    "on the node: swapoff -a; then disable the service or script that turns it on",
+                ),
         )
     } else {
         warning(
             NAME,
             problem
                 .because("the kubelet does not start beside swap")
-                .next("nothing to do: installing turns it off, now and in /etc/fstab"),
+                .next("nothing to do: installing turns it off, now and after a reboot"),
         )
     }
 }

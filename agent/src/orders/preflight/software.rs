@@ -3,19 +3,31 @@
 use super::finding::{fatal, ok, warning};
 use super::role::Role;
 use crate::host::tool::Tool;
+use crate::orders::install::containerd::CONFIG;
+use crate::orders::install::containerd_config::{Generation, HostConfig};
+use crate::orders::install::containerd_host;
+use crate::orders::install::images::for_role;
 use crate::orders::install::installed::Installed;
 use crate::orders::install::packages::{Offer, Way, way};
 use crate::orders::install::version::{compare, numbers};
 use crate::orders::install::wanted;
+use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Finding, Preflight, Problem};
 use std::cmp::Ordering;
 
 /// A kubelet may be this many minor versions older than the API server.
 const KUBELET_SKEW: u32 = 3;
-/// From this version on the kubelet needs containerd 2.
-const CONTAINERD_2_FROM: (u32, u32) = (1, 36);
+/// The first Kubernetes version whose kubelet may need containerd 2.
+const CONTAINERD_2_FROM: (u32, u32) = (1, 38);
+/// The first containerd that has version 1 of the CRI.
+const OLDEST_CONTAINERD: (u32, u32, u32) = (1, 6, 0);
 
-pub async fn check(role: Role, cluster: &ClusterConfig, action: &Preflight) -> Vec<Finding> {
+pub async fn check(
+    paths: &Paths,
+    role: Role,
+    cluster: &ClusterConfig,
+    action: &Preflight,
+) -> Vec<Finding> {
     let (installed, unknown) = match Installed::read().await {
         Ok(installed) => (installed, None),
         Err(problem) => (Installed::default(), Some(problem)),
@@ -35,14 +47,23 @@ pub async fn check(role: Role, cluster: &ClusterConfig, action: &Preflight) -> V
     if role.containers() {
         let (kubelet, containerd) = tokio::join!(
             version_of("kubelet", &["--version"], 1),
-            version_of("containerd", &["--version"], 2)
+            future_containerd(cluster, &offer)
         );
         let stays = !replaces_kubelet(cluster, &offer);
         findings.push(judge_kubelet(
             kubelet.filter(|_| stays),
             numbers(&cluster.version),
         ));
-        findings.push(judge_containerd(containerd, numbers(&cluster.version)));
+        let archives = !for_role(&action.artifacts, role.member).is_empty();
+        findings.push(judge_containerd(
+            containerd,
+            numbers(&cluster.version),
+            archives,
+        ));
+        let generation = containerd
+            .and_then(Generation::of)
+            .unwrap_or(Generation::One);
+        findings.push(judge_host_config(containerd_host::load(paths), generation));
     }
     findings
 }
@@ -93,6 +114,58 @@ async fn version_of(tool: &str, arguments: &[&str], word: usize) -> Option<(u32,
     numbers(run.ok()?.stdout.split_whitespace().nth(word)?)
 }
 
+/// The version of containerd that the node will have after the installation, if that can be known.
+async fn future_containerd(cluster: &ClusterConfig, offer: &Offer<'_>) -> Option<(u32, u32, u32)> {
+    const NAME: &str = "containerd";
+    let upstream = |version: &str| numbers(version.rsplit(':').next()?);
+    match way(NAME, cluster, offer) {
+        Way::Artifact(digest) => upstream(
+            &offer
+                .artifacts
+                .iter()
+                .find(|it| it.digest == digest)?
+                .version,
+        ),
+        Way::Source(_) => {
+            let policy = Tool::new("apt-cache").args(["policy", NAME]);
+            let policy = policy.env("LC_ALL", "C").ok().await.ok()?.stdout;
+            upstream(policy.lines().find(|line| line.contains("Candidate:"))?)
+        }
+        Way::Present | Way::Binary | Way::Missing(_) => version_of(NAME, &["--version"], 2).await,
+    }
+}
+
+/// The installation keeps the host's containerd settings. This names those that it cannot keep.
+fn judge_host_config(host: Result<HostConfig, Problem>, generation: Generation) -> Finding {
+    const NAME: &str = "ContainerdConfig";
+    let host = match host {
+        Ok(host) => host,
+        Err(problem) => return fatal(NAME, problem),
+    };
+    if let Some(socket) = host.other_socket() {
+        let what =
+            format!("the host's containerd listens on {socket}, and that setting would be lost");
+        let problem = Problem::new("containerd-socket", what)
+            .at(CONFIG)
+            .because("the kubelet uses /run/containerd/containerd.sock")
+            .next("remove the address from the file, or add ContainerdConfig to ignorePreflightErrors to have it replaced");
+        return fatal(NAME, problem);
+    }
+    let overridden = host.overridden(generation);
+    if overridden.is_empty() {
+        return ok(NAME, "the host's containerd settings are kept");
+    }
+    let what = format!(
+        "these containerd settings of the host are overridden: {}",
+        overridden.join(", ")
+    );
+    let problem = Problem::new("containerd-overridden", what)
+        .at(CONFIG)
+        .because("network add-ons expect the standard CNI folders, and pods run with runc v2")
+        .next("to keep them, set them in kubernetes.containerd.dropIns");
+    warning(NAME, problem)
+}
+
 fn judge_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u32)>) -> Finding {
     const NAME: &str = "KubeletVersion";
     let (Some(kubelet), Some(cluster)) = (kubelet, cluster) else {
@@ -121,6 +194,7 @@ fn judge_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u3
 fn judge_containerd(
     containerd: Option<(u32, u32, u32)>,
     cluster: Option<(u32, u32, u32)>,
+    archives: bool,
 ) -> Finding {
     const NAME: &str = "ContainerRuntimeVersion";
     let Some((major, minor, patch)) = containerd else {
@@ -128,18 +202,29 @@ fn judge_containerd(
     };
     let shown = format!("containerd {major}.{minor}.{patch}");
     let needs_two = cluster.is_some_and(|(major, minor, _)| (major, minor) >= CONTAINERD_2_FROM);
-    if major >= 2 || !needs_two {
+    let too_old = |cause: &str| {
+        let what = format!("{shown} is too old for this Kubernetes");
+        let problem = Problem::new("containerd-version", what).because(cause);
+        problem.next("deliver a newer containerd as a package or an artifact")
+    };
+    let version = (major, minor, patch);
+    if version < OLDEST_CONTAINERD {
+        return fatal(NAME, too_old("the kubelet needs containerd 1.6 or later"));
+    }
+    if major < 2 && needs_two {
+        return warning(
+            NAME,
+            too_old("Kubernetes plans to require containerd 2 from 1.38 on"),
+        );
+    }
+    let pins = version >= (1, 7, 3) || (minor == 6 && patch >= 22);
+    if pins || !archives {
         return ok(NAME, shown);
     }
-    warning(
-        NAME,
-        Problem::new(
-            "containerd-version",
-            format!("{shown} is too old for this Kubernetes"),
-        )
-        .because("Kubernetes 1.35 is the last to support containerd 1")
-        .next("deliver containerd 2 as a package or an artifact"),
-    )
+    let problem = Problem::new("containerd-no-pinning", format!("{shown} cannot pin images"))
+        .because("when the disk fills up, the kubelet may delete images that came from artifacts")
+        .next("deliver containerd 1.6.22, 1.7.3 or later; otherwise `quorate check` finds deleted images and `quorate apply` imports them again");
+    warning(NAME, problem)
 }
 
 #[cfg(test)]
@@ -218,11 +303,16 @@ mod tests {
     fn containerd_by_the_clusters_version() {
         for (containerd, cluster, expected) in [
             (None, Some((1, 36, 0)), Good),
-            (Some((1, 7, 28)), Some((1, 35, 4)), Good),
-            (Some((1, 7, 28)), Some((1, 36, 0)), Warning),
-            (Some((2, 1, 0)), Some((1, 36, 0)), Good),
+            (Some((1, 5, 9)), Some((1, 33, 4)), Fatal),
+            (Some((1, 6, 20)), Some((1, 33, 4)), Good),
+            (Some((1, 7, 28)), Some((1, 37, 0)), Good),
+            (Some((1, 7, 28)), Some((1, 38, 0)), Warning),
+            (Some((2, 1, 0)), Some((1, 38, 0)), Good),
         ] {
-            assert_eq!(judge_containerd(containerd, cluster).severity(), expected);
+            assert_eq!(
+                judge_containerd(containerd, cluster, false).severity(),
+                expected
+            );
         }
     }
 
@@ -244,5 +334,37 @@ mod tests {
                 .collect();
             assert_eq!(seen, [("Package-runc", Good), ("Package-socat", socat)]);
         }
+    }
+
+    #[test]
+    fn a_containerd_that_cannot_pin_archives_is_a_warning() {
+        for (version, expected) in [
+            ((1, 6, 20), Warning),
+            ((1, 6, 22), Good),
+            ((1, 7, 2), Warning),
+            ((2, 0, 0), Good),
+        ] {
+            assert_eq!(
+                judge_containerd(Some(version), None, true).severity(),
+                expected
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_fresh_machine_is_judged_by_the_containerd_that_it_will_get() {
+        let artifacts = [ArtifactRef {
+            package: "containerd".into(),
+            version: "1:1.6.20~ds1-1+deb12u3".into(),
+            kind: ArtifactKind::Deb as i32,
+            ..ArtifactRef::default()
+        }];
+        let offer = Offer {
+            installed: &Installed::default(),
+            artifacts: &artifacts,
+            apt: false,
+        };
+        let version = future_containerd(&ClusterConfig::default(), &offer).await;
+        assert_eq!(version, Some((1, 6, 20)));
     }
 }

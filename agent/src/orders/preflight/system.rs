@@ -164,8 +164,8 @@ fn judge_forwarding(key: &str, value: &str, installed: bool) -> Finding {
             name,
             Problem::new("no-forwarding", "the kernel does not forward packets")
                 .at(key)
-                .because("something else sets it to 0, such as a later file in /etc/sysctl.d")
-                .next("find it with `systemd-analyze cat-config sysctl.d` and remove it"),
+                .because("something set it to 0 after the installation")
+                .next("on the node: quorate-agent prepare-host"),
         ),
     }
 }

@@ -206,10 +206,12 @@ impl Machine {
         match words {
             ["version"] => String::new(),
             ["plugins", "ls"] => "io.containerd.grpc.v1 cri linux/amd64 ok\n".to_owned(),
-            ["images", "ls", "-q"] => lines(self.images.keys()),
-            ["images", "ls", "-q", _pinned] => {
-                let pinned = self.images.iter().filter(|it| *it.1);
-                lines(pinned.map(|it| it.0))
+            ["images", "ls"] => {
+                let rows = self
+                    .images
+                    .keys()
+                    .map(|it| format!("{it} manifest sha256:0b"));
+                format!("REF TYPE DIGEST\n{}", lines(rows))
             }
             ["images", "import", archive] => {
                 let tags = fs::read_to_string(archive).expect("an archive");
@@ -351,7 +353,10 @@ fn table(configuration: &str) -> String {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["frontend", name] => table += &format!("{name},FRONTEND,OPEN,0,\n"),
-            ["backend", name] => proxy = *name,
+            ["listen", name] => {
+                table += &format!("{name},FRONTEND,OPEN,0,\n");
+                proxy = *name;
+            }
             ["server", name, ..] => table += &format!("{proxy},{name},UP,2,L7OK\n"),
             _ => {}
         }

@@ -1,0 +1,152 @@
+use super::*;
+
+/// On a host without a configuration of its own.
+fn render(settings: &Settings, drop_ins: &BTreeMap<String, String>) -> Result<String, Problem> {
+    super::render(settings, &HostConfig::default(), drop_ins)
+}
+
+fn settings(version: &str) -> Settings {
+    Settings {
+        generation: Generation::parse(&format!(
+            "containerd github.com/containerd/containerd {version} x"
+        ))
+        .expect("a version"),
+        systemd_cgroup: true,
+        sandbox_image: "registry.k8s.io/pause:3.10".into(),
+        restrict_oom_score_adj: false,
+    }
+}
+
+fn drop_ins(files: &[(&str, &str)]) -> BTreeMap<String, String> {
+    let entry = |(name, text): &(&str, &str)| ((*name).to_owned(), (*text).to_owned());
+    files.iter().map(entry).collect()
+}
+
+#[test]
+fn the_generation_is_read_from_the_version() {
+    let table = [
+        (
+            "containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1+deb12u3",
+            Some(Generation::One),
+        ),
+        (
+            "containerd containerd.io 1.7.25 bcc810d",
+            Some(Generation::One),
+        ),
+        (
+            "containerd github.com/containerd/containerd/v2 v2.0.5 fb4c30d",
+            Some(Generation::Two {
+                many_cni_folders: false,
+            }),
+        ),
+        (
+            "containerd github.com/containerd/containerd/v2 v2.1.4 75cb2b7",
+            Some(Generation::Two {
+                many_cni_folders: true,
+            }),
+        ),
+        ("containerd", None),
+        ("", None),
+    ];
+    for (text, expected) in table {
+        assert_eq!(Generation::parse(text), expected, "{text}");
+    }
+}
+
+#[test]
+fn containerd_1_reads_version_2() {
+    let text = render(&settings("1.6.20~ds1"), &BTreeMap::new()).expect("text");
+    let expected = r#"version = 2
+
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "registry.k8s.io/pause:3.10"
+
+[plugins."io.containerd.grpc.v1.cri".cni]
+bin_dir = "/opt/cni/bin"
+conf_dir = "/etc/cni/net.d"
+
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+runtime_type = "io.containerd.runc.v2"
+
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
+SystemdCgroup = true
+"#;
+    assert_eq!(text, format!("{HEADER}{}\n{expected}", digest(expected)));
+}
+
+#[test]
+fn containerd_2_reads_version_3() {
+    let text = render(&settings("v2.1.4"), &BTreeMap::new()).expect("text");
+    for line in [
+        "version = 3",
+        r#"[plugins."io.containerd.cri.v1.images".pinned_images]"#,
+        r#"sandbox = "registry.k8s.io/pause:3.10""#,
+        r#"bin_dirs = ["/opt/cni/bin", "/usr/lib/cni"]"#,
+        r#"[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]"#,
+    ] {
+        assert!(text.contains(line), "{line} in\n{text}");
+    }
+    let older = render(&settings("v2.0.5"), &BTreeMap::new()).expect("text");
+    assert!(older.contains(r#"bin_dir = "/opt/cni/bin""#), "{older}");
+}
+
+#[test]
+fn drop_ins_are_merged_in_order_and_win() {
+    let files = drop_ins(&[
+        (
+            "10-mirror.toml",
+            "# ours\n[plugins.\"io.containerd.grpc.v1.cri\".registry]\nconfig_path = \"/etc/containerd/certs.d\" # here\n\
+             [plugins.\"io.containerd.grpc.v1.cri\".containerd.runtimes.runc.options]\nSystemdCgroup = false\n",
+        ),
+        (
+            "20-inline.toml",
+            "version = 2\nplugins.\"io.containerd.grpc.v1.cri\" = { restrict_oom_score_adj = true, cni = { bin_dir = \"/x\" } }\n\
+             [[stream_processors]]\nid = \"one\"\n",
+        ),
+    ]);
+    let text = render(&settings("1.6.20"), &files).expect("text");
+    let merged: DocumentMut = text.parse().expect("parses again");
+    let cri = &merged["plugins"][CRI_ONE];
+    assert_eq!(
+        cri["sandbox_image"].as_str(),
+        Some("registry.k8s.io/pause:3.10")
+    );
+    assert_eq!(
+        cri["registry"]["config_path"].as_str(),
+        Some("/etc/containerd/certs.d")
+    );
+    let runc = &cri["containerd"]["runtimes"]["runc"];
+    assert_eq!(runc["runtime_type"].as_str(), Some("io.containerd.runc.v2"));
+    assert_eq!(runc["options"]["SystemdCgroup"].as_bool(), Some(false));
+    assert_eq!(cri["restrict_oom_score_adj"].as_bool(), Some(true));
+    assert_eq!(cri["cni"]["bin_dir"].as_str(), Some("/x"));
+    assert_eq!(cri["cni"]["conf_dir"].as_str(), Some("/etc/cni/net.d"));
+    assert_eq!(merged["stream_processors"][0]["id"].as_str(), Some("one"));
+    assert!(!text.contains("# here"), "{text}");
+}
+
+#[test]
+fn a_drop_in_that_would_have_no_effect_is_refused() {
+    let table = [
+        ("1.6.20", "not toml", "no TOML"),
+        ("1.6.20", "version = 3", "version 3"),
+        ("v2.0.0", "version = 2", "version 2"),
+        ("1.6.20", "version = '2'", "version '2'"),
+        (
+            "v2.0.0",
+            "[plugins.\"io.containerd.grpc.v1.cri\"]\nx = 1",
+            "does not read",
+        ),
+        (
+            "1.7.0",
+            "[plugins.'io.containerd.cri.v1.runtime'.cni]\nx = 1",
+            "does not read",
+        ),
+    ];
+    for (version, text, reason) in table {
+        let files = drop_ins(&[("x.toml", text)]);
+        let problem = render(&settings(version), &files).expect_err(text);
+        assert!(problem.what.contains(reason), "{problem}");
+        assert_eq!(problem.r#where, "x.toml");
+    }
+}

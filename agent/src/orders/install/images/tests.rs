@@ -1,0 +1,95 @@
+use super::*;
+
+fn archive(name: &str, images: &[&str]) -> ArtifactRef {
+    ArtifactRef {
+        name: name.into(),
+        digest: name.into(),
+        kind: ArtifactKind::Image as i32,
+        images: images.iter().map(|image| (*image).to_owned()).collect(),
+        ..ArtifactRef::default()
+    }
+}
+
+#[test]
+fn a_worker_skips_archives_of_the_control_plane() {
+    let artifacts = [
+        archive("api", &["registry.k8s.io/kube-apiserver:v1.33.13"]),
+        archive("etcd", &["localhost:5000/etcd:3.5.24-0"]),
+        archive("etcd-digest", &["registry.k8s.io/etcd@sha256:00"]),
+        archive("pause", &["registry.k8s.io/pause:3.10"]),
+        archive("all", &["a/etcd:1", "a/kube-proxy:1"]),
+        archive("untold", &[]),
+        ArtifactRef {
+            kind: ArtifactKind::Binary as i32,
+            ..archive("program", &[])
+        },
+    ];
+    assert_eq!(for_role(&artifacts, true).len(), 6);
+    let names = for_role(&artifacts, false).into_iter().map(|it| &it.name);
+    assert_eq!(Vec::from_iter(names), ["pause", "all", "untold"]);
+}
+
+#[test]
+fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
+    let (bundle, fix) = (archive("bundle", &["a", "b"]), archive("fix", &["a"]));
+    // The tag, the archive that it was imported from, and its digest now. Every import gave the digest 1.
+    type Tag<'a> = (&'a str, &'a str, &'a str);
+    let table: [(&[&ArtifactRef], &[Tag], &[&str]); 8] = [
+        (&[&bundle, &fix], &[], &["bundle", "fix"]),
+        (
+            &[&bundle],
+            &[("a", "bundle", "1"), ("b", "bundle", "1")],
+            &[],
+        ),
+        (
+            &[&bundle, &fix],
+            &[("a", "bundle", "1"), ("b", "bundle", "1")],
+            &["fix"],
+        ),
+        (
+            &[&bundle, &fix],
+            &[("a", "fix", "1"), ("b", "bundle", "1")],
+            &[],
+        ),
+        // Importing the bundle for b moves a back.
+        (&[&bundle, &fix], &[("a", "fix", "1")], &["bundle", "fix"]),
+        (
+            &[&bundle],
+            &[("a", "fix", "1"), ("b", "bundle", "1")],
+            &["bundle"],
+        ),
+        (&[&fix, &bundle], &[], &["bundle"]),
+        (&[&fix], &[("a", "fix", "2")], &["fix"]),
+    ];
+    for (archives, tags, expected) in table {
+        let (mut imports, mut there) = (Imports::new(), Listing::new());
+        for (tag, archive, now) in tags {
+            let (archive, digest) = ((*archive).to_owned(), "1".to_owned());
+            imports.insert((*tag).to_owned(), Imported { archive, digest });
+            there.insert((*tag).to_owned(), (*now).to_owned());
+        }
+        let needed = outdated(archives, &imports, &there).into_iter();
+        assert_eq!(
+            Vec::from_iter(needed.map(|it| it.name)),
+            expected,
+            "{tags:?}"
+        );
+    }
+    let unrecorded = Listing::from([("a".to_owned(), "1".to_owned())]);
+    assert_eq!(outdated(&[&fix], &Imports::new(), &unrecorded).len(), 1);
+}
+
+#[tokio::test]
+async fn a_compressed_archive_is_decompressed_and_stays_in_the_cache() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("pause.tgz");
+    std::fs::write(&file, "layers").unwrap();
+    assert_eq!(decompressed(&file).await, Ok(None));
+    let gzip = Tool::new("gzip").args(["--force", &file.display().to_string()]);
+    gzip.ok().await.unwrap();
+    std::fs::rename(file.with_extension("tgz.gz"), &file).unwrap();
+    for _ in 0..2 {
+        let plain = decompressed(&file).await.unwrap().unwrap();
+        assert_eq!(files::read_text(&plain).unwrap(), "layers");
+    }
+}
