@@ -2,7 +2,7 @@
 //!
 //! - [`access`]: where the local member answers and with which certificate;
 //! - [`client`]: the calls; [`connect`]: gRPC over our own TLS;
-//! - [`gauges`]: what it tells of itself beside them;
+//! - [`gauges`]: what it tells of itself beside them; [`version`]: the oldest one that is supported;
 //! - [`refusal`]: what etcd says no to; [`failure`]: every way a call can fail, told to a person.
 
 mod access;
@@ -13,6 +13,7 @@ pub mod gauges;
 mod refusal;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod version;
 
 pub use access::{CLIENT_PORT, EtcdAccess};
 pub use client::EtcdClient;

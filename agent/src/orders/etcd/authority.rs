@@ -3,10 +3,12 @@
 use super::certificates;
 use super::claim::claim;
 use crate::context::{Context, Done, Outcome};
+use crate::etcd::version;
 use crate::marks;
 use quorate_proto::v1::CreateAuthority;
 
 pub async fn run(context: &Context, order: &CreateAuthority) -> Done {
+    version::require_installed().await?;
     claim(context)?;
     let cluster = context.cluster()?;
     if certificates::load(&context.paths, cluster)?.is_none() {

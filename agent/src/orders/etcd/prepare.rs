@@ -4,6 +4,7 @@ use super::claim::claim;
 use super::export::{CA_CERTIFICATE, CA_KEY};
 use super::{certificates, subject, unit};
 use crate::context::{Context, Done, Outcome};
+use crate::etcd::version;
 use crate::marks;
 use quorate_pki::Authority;
 use quorate_proto::v1::{ClusterConfig, JoinMaterial, PrepareMember, Problem};
@@ -11,6 +12,7 @@ use zeroize::Zeroizing;
 
 pub async fn run(context: &Context, order: &PrepareMember) -> Done {
     let (cluster, node, address) = subject(context)?;
+    version::require_installed().await?;
     claim(context)?;
     let authority = match certificates::load(&context.paths, cluster)? {
         Some(present) => present,

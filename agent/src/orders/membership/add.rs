@@ -2,8 +2,8 @@
 
 use super::{Ending, Tries, Via, describe, has_peer_url, outcome, voters, voters_differ};
 use crate::context::{Context, Done};
-use crate::etcd::EtcdRefusal;
-use quorate_proto::etcd::Member;
+use crate::etcd::{EtcdRefusal, version};
+use quorate_proto::etcd::{Member, MemberAddResponse};
 use quorate_proto::v1::{AddMember, MemberAddress, OrderResult, Problem};
 use std::collections::BTreeSet;
 
@@ -66,11 +66,15 @@ pub(super) async fn add(
             }
             Decision::Add => {}
         }
-        match via.client.add_learner(&order.peer_url).await {
-            Ok(response) => {
-                let id = response.member.map(|member| member.id).unwrap_or_default();
-                return Ok(added(&response.members, id, &order.name));
+        match via.client.status().await {
+            Ok(status) => version::require_learners(&status.version).map_err(Ending::Failed)?,
+            Err(failure) => {
+                tries.after(via, &failure).await?;
+                continue;
             }
+        }
+        match via.client.add_learner(&order.peer_url).await {
+            Ok(response) => return learner_of(&response, order).map_err(Ending::Failed),
             Err(failure) => match failure.refusal() {
                 // "Member not found": etcd makes ids of address and second, so that an address that was added and removed within
                 // one second gets the removed id again, which is never taken back. The next second has another.
@@ -95,6 +99,19 @@ pub(super) async fn add(
         }
         tries.succeeded();
     }
+}
+
+/// An etcd that does not know learners ignores the request's flag and adds a voter.
+fn learner_of(response: &MemberAddResponse, order: &AddMember) -> Result<OrderResult, Problem> {
+    let member = response.member.clone().unwrap_or_default();
+    if member.is_learner {
+        return Ok(added(&response.members, member.id, &order.name));
+    }
+    let what = format!("etcd added {} as a voter, not as a learner", order.name);
+    Err(version::too_old(what).at(&order.peer_url).next(format!(
+        "remove it with `etcdctl member remove {:x}`, and upgrade etcd to 3.4 or later",
+        member.id
+    )))
 }
 
 fn added(members: &[Member], id: u64, name: &str) -> OrderResult {
@@ -205,5 +222,18 @@ mod tests {
         ]
         .map(|(name, url)| (name.to_owned(), url.to_owned()));
         assert_eq!(pairs, expected);
+    }
+
+    #[test]
+    fn a_voter_in_the_reply_is_an_error() {
+        let reply = |member: Member| MemberAddResponse {
+            members: vec![voter(1), member.clone()],
+            member: Some(member),
+            ..MemberAddResponse::default()
+        };
+        let result = learner_of(&reply(learner(4, "")), &order(&[1]));
+        assert_eq!(result.unwrap().member_id, 4);
+        let problem = learner_of(&reply(voter(4)), &order(&[1])).unwrap_err();
+        assert_eq!(problem.code, "etcd-too-old");
     }
 }
