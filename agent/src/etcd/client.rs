@@ -2,10 +2,11 @@
 
 use super::{EtcdAccess, EtcdFailure, connect};
 use quorate_proto::etcd::{
-    AlarmMember, AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest, Member, MemberAddRequest,
-    MemberAddResponse, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
-    MoveLeaderRequest, PutRequest, RangeRequest, SnapshotRequest, SnapshotResponse, StatusRequest,
-    StatusResponse, cluster_client::ClusterClient, kv_client::KvClient, lease_client::LeaseClient,
+    AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, LeaseGrantRequest,
+    LeaseRevokeRequest, Member, MemberAddRequest, MemberAddResponse, MemberListRequest,
+    MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, alarm_request::AlarmAction,
+    cluster_client::ClusterClient, kv_client::KvClient, lease_client::LeaseClient,
     maintenance_client::MaintenanceClient,
 };
 use std::future::Future;
@@ -60,6 +61,51 @@ impl EtcdClient {
         })
         .await
         .map(|response| response.alarms)
+    }
+
+    /// Raises or disarms one alarm of one member.
+    pub async fn set_alarm(
+        &self,
+        alarm: &AlarmMember,
+        action: AlarmAction,
+    ) -> Result<(), EtcdFailure> {
+        let mut client = MaintenanceClient::new(self.channel.clone());
+        let request = AlarmRequest {
+            action: action.into(),
+            member_id: alarm.member_id,
+            alarm: alarm.alarm,
+        };
+        self.bounded(
+            request,
+            |request| async move { client.alarm(request).await },
+        )
+        .await
+        .map(drop)
+    }
+
+    /// Discards the history before this revision, and returns once it is gone from the database.
+    pub async fn compact(&self, revision: i64) -> Result<(), EtcdFailure> {
+        let mut client = KvClient::new(self.channel.clone());
+        let request = CompactionRequest {
+            revision,
+            physical: true,
+        };
+        self.bounded(
+            request,
+            |request| async move { client.compact(request).await },
+        )
+        .await
+        .map(drop)
+    }
+
+    /// Shrinks this member's database file. The member serves nothing meanwhile.
+    pub async fn defragment(&self) -> Result<(), EtcdFailure> {
+        let mut client = MaintenanceClient::new(self.channel.clone());
+        self.bounded(DefragmentRequest {}, |request| async move {
+            client.defragment(request).await
+        })
+        .await
+        .map(drop)
     }
 
     /// Succeeds only while a quorum follows a leader, and once this member has applied all that was committed before.

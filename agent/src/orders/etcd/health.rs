@@ -48,6 +48,15 @@ pub async fn serves(context: &Context, client: &EtcdClient) -> Result<(), Proble
     .await
 }
 
+/// Waits until the member has a leader, whatever alarms stand.
+pub async fn has_leader(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
+    until(context, || async {
+        let alarms = client.alarms().await;
+        alarms.map(drop).map_err(|failure| failure.problem())
+    })
+    .await
+}
+
 /// What a load balancer asks.
 async fn health_endpoint() -> Result<(), Problem> {
     let answer = plain_get("127.0.0.1", METRICS_PORT, "/health", CALL_WITHIN).await?;

@@ -3,8 +3,9 @@
 //! - [`claim`]: one node, one cluster; [`authority`], [`certificates`]: the cluster's own CA and what it signs for each member;
 //! - [`environment`]: etcd's options (pure); [`unit`]: its systemd unit; [`data`]: whose data lies in the data folder;
 //! - [`health`]: waiting until the member serves; `quiesce`: ending it between two requests;
-//! - [`recover`]: a cluster of one from what this member holds.
+//! - [`recover`]: a cluster of one from what this member holds; [`alarms`]: those that it inherits.
 
+pub mod alarms;
 pub mod authority;
 pub mod certificates;
 pub mod claim;

@@ -5,9 +5,9 @@
 //! cluster anew that others may have joined meanwhile. Nothing is deleted: the data is copied aside before etcd may touch it.
 
 use super::environment::{self, Recovered};
-use super::{claim, data, data_folder, environment_file, health, subject, unit};
+use super::{alarms, claim, data, data_folder, environment_file, health, subject, unit};
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::EtcdClient;
+use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::host::{files, service};
 use crate::orders::snapshot::restore::{self, Member, Restorer};
 use crate::paths::Paths;
@@ -40,7 +40,8 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     context.say("starting etcd as the only member of its cluster");
     unit::start(paths).await?;
     let client = health::client(context)?;
-    health::serves(context, &client).await?;
+    health::has_leader(context, &client).await?;
+    alarms::clear(context, &EtcdAccess::required(paths)?).await?;
     if environment::recovered(&text, recovery) != Recovered::Done {
         alone(&client, &own_url).await?;
         end(paths)?;

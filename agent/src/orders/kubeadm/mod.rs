@@ -10,7 +10,7 @@
 //! - [`mark`], [`labels`], [`token`]: objects of the API (pure); [`endpoint`]: the way to another endpoint;
 //! - [`bootstrap`]: the first objects of a new cluster; [`out_of_service`]: what is done about dead nodes;
 //! - [`member`]: whose data etcd's folder holds; [`etcd_data`]: no etcd without it;
-//! - [`recover`]: a cluster of one; [`etcd_pod`]: etcd's manifest for it (pure), [`etcd_tool`]: its tool out of its image;
+//! - [`recover`]: a cluster of one; [`etcd_pod`]: etcd's manifest for it (pure);
 //! - [`remains`]: what a reset removes, with `sandboxes`, `kubelet_data`, `cni` and [`firewall`]; [`root_kubeconfig`]: kubectl for root;
 //! - [`containers`]: ends them where no kubelet does;
 //! - [`approve`]: what kubelets ask for; [`static_pod`]: starts a component anew, [`due`]: and which ones are to be.
@@ -28,7 +28,6 @@ pub mod due;
 pub mod endpoint;
 pub mod etcd_data;
 pub mod etcd_pod;
-pub mod etcd_tool;
 pub mod export;
 pub mod finish;
 pub mod firewall;

@@ -8,11 +8,13 @@ use super::config::Config;
 use super::etcd_pod::{self, Start};
 use super::layout::Layout;
 use super::phase::phase;
-use super::{claim, etcd_tool, member, ready, stop};
+use super::{claim, member, ready, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::host::files;
+use crate::orders::etcd::alarms;
 use crate::orders::etcd::recover::{alone, checked};
+use crate::orders::snapshot::etcd_tool::{EtcdTool, Purpose};
 use crate::orders::snapshot::restore::{self, Member};
 use crate::paths::Paths;
 use quorate_proto::v1::{Problem, RecoverMember};
@@ -57,14 +59,14 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
             false => Start::Settled,
         };
         write_manifest(paths, start)?;
-        member::healthy(context, &config).await?;
+        serves(context, &config).await?;
         let client = EtcdClient::new(&EtcdAccess::required(paths)?, CALL_WITHIN);
         alone(&client, &own.peer_url).await?;
         record(paths, recovery, Stage::Alone)?;
     }
     if stage(paths, recovery)? == Some(Stage::Alone) {
         unforce(context, &config).await?;
-        member::healthy(context, &config).await?;
+        serves(context, &config).await?;
         stop::put_back(paths)?;
         context.say("starting the API server");
         // A voter whose join was cut short has none yet.
@@ -81,6 +83,22 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     Ok(Outcome::done())
 }
 
+/// Waits for etcd, and clears the alarms that would fail its health check.
+async fn serves(context: &Context, config: &Config) -> Result<(), Problem> {
+    let access = EtcdAccess::required(&context.paths)?;
+    let client = EtcdClient::new(&access, CALL_WITHIN);
+    let has_leader = async || client.alarms().await.map_err(|failure| failure.problem());
+    ready::until(
+        context,
+        "the etcd of this node",
+        ready::START_LIMIT,
+        has_leader,
+    )
+    .await?;
+    alarms::clear(context, &access).await?;
+    member::healthy(context, config).await
+}
+
 /// Everything up to the data, of which each part may be done again.
 async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Result<(), Problem> {
     let paths = &context.paths;
@@ -90,7 +108,10 @@ async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Res
             let cluster = &context.cluster()?.id;
             let info = restore::of_shelf(paths, cluster, &order.snapshot)?;
             let image = etcd_pod::image(&manifest(paths)?)?;
-            Some((info, etcd_tool::restorer(paths, &image).await?))
+            Some((
+                info,
+                EtcdTool::find(paths, &image, Purpose::Recovery).await?,
+            ))
         }
     };
     stop::all(context, config).await?;
@@ -101,7 +122,7 @@ async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Res
     context.say(format!("keeping the data of before in {}", aside.display()));
     match restoring {
         None => restore::keep_copy(&data, &aside),
-        Some((info, restorer)) => {
+        Some((info, tool)) => {
             context.say(format!(
                 "restoring snapshot {} at revision {}",
                 info.id, info.revision
@@ -114,10 +135,9 @@ async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Res
             };
             restore::swap(&data, &aside, async |folder: &Path| {
                 let file = Path::new(&info.place);
-                restorer.restore(file, &member, folder).await
+                tool.restorer.restore(file, &member, folder).await
             })
-            .await?;
-            etcd_tool::forgotten(paths)
+            .await
         }
     }
 }

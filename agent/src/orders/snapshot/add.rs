@@ -1,6 +1,6 @@
 //! `quorate-agent snapshot FILE`: a snapshot that was exported before is put on this member's shelf, so that its cluster can go back to it.
 
-use super::restore::{Restorer, programs};
+use super::etcd_tool;
 use super::shelf::{self, Shelf};
 use super::stream::Check;
 use crate::host::files;
@@ -48,7 +48,7 @@ async fn put(
         files::remove(part)?;
         return Ok(present);
     }
-    let revision = Restorer::find(&programs()).await?.revision(part).await?;
+    let revision = etcd_tool::revision(paths, part).await?;
     let modified = fs::metadata(file).and_then(|meta| meta.modified()).ok();
     let taken = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let info = SnapshotInfo {

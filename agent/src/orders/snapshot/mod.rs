@@ -1,6 +1,7 @@
 //! Saves what the local member holds into a file of this node: streamed, checked by etcd's own digest, then put on the [`shelf`]. [`restore`]: back into a data folder.
 
 pub mod add;
+pub mod etcd_tool;
 pub mod restore;
 pub mod send;
 pub mod shelf;
