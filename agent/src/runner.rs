@@ -169,8 +169,7 @@ impl Runner {
     /// Everything that must be on disk is there before the order is accepted, and that before it starts.
     fn begin(&self, book: &mut Book, order: Order, sealed_part: &[u8]) -> Result<(), Problem> {
         let id = order.id.clone();
-        let in_unit = order.action.as_ref().is_some_and(|a| a.runs_in_unit());
-        let place = if in_unit {
+        let place = if work::is_queued(&order) {
             Some(self.unit_queue.try_reserve().map_err(|_| busy(&id))?)
         } else if self.tasks.len() >= IN_PLACE_QUEUE {
             return Err(busy(&id));

@@ -1,6 +1,6 @@
 //! The API server of this host, called as the administrator that kubeadm made (`admin.conf`).
 
-use super::http::{Answer, CLOSED, Call, Connection, Content, Target};
+use super::http::{Answer, CLOSED, Call, Connection, Content, TOO_LARGE, Target};
 use super::kubeconfig::{self, Kubeconfig};
 use crate::paths::Paths;
 use hyper::Method;
@@ -12,6 +12,12 @@ use std::time::Duration;
 
 /// A healthy API server of this very host answers within milliseconds; under the load of a start, within seconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Objects in one page of a list, as kubectl asks for.
+const PAGE: usize = 500;
+/// Pages of one list: more than the 150,000 pods that a cluster supports.
+const MAX_PAGES: usize = 400;
+const FROM_CACHE: &str = "resourceVersion=0";
 
 /// Keeps its connection from call to call, and makes a new one when it was lost.
 pub struct Api {
@@ -45,8 +51,36 @@ pub fn target(paths: &Paths) -> Result<Target, Problem> {
 
 /// From the API server's memory, where nothing has to be newer: each read from etcd waits for a quorum.
 pub fn cached(path: &str) -> String {
+    with_parameter(path, FROM_CACHE)
+}
+
+fn with_parameter(path: &str, parameter: &str) -> String {
     let join = if path.contains('?') { '&' } else { '?' };
-    format!("{path}{join}resourceVersion=0")
+    format!("{path}{join}{parameter}")
+}
+
+/// Percent-encoded, for a segment of a path or the value of a parameter.
+pub fn escaped(text: &str) -> String {
+    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(escape).collect()
+}
+
+fn is_list(path: &str) -> bool {
+    let segments: Vec<&str> = path
+        .split('?')
+        .next()
+        .unwrap_or_default()
+        .split('/')
+        .collect();
+    match segments.as_slice() {
+        ["", "api", _, rest @ ..] | ["", "apis", _, _, rest @ ..] => {
+            matches!(rest, [_] | ["namespaces", _, _])
+        }
+        _ => false,
+    }
 }
 
 impl Api {
@@ -92,8 +126,72 @@ impl Api {
         Ok(answer)
     }
 
-    /// The object, or nothing if there is none.
+    /// The object, or nothing if there is none. A list is read in pages and returned whole.
     pub async fn get(&mut self, path: &str) -> Result<Option<Value>, Problem> {
+        if !is_list(path) {
+            return self.get_one(path).await;
+        }
+        let Some(uncached) = path.strip_suffix(FROM_CACHE) else {
+            return self.pages(path).await;
+        };
+        // The API server's cache ignores the page size.
+        match self.get_one(path).await {
+            Err(problem) if problem.code == TOO_LARGE => {
+                self.pages(uncached.trim_end_matches(['?', '&'])).await
+            }
+            result => result,
+        }
+    }
+
+    async fn pages(&mut self, path: &str) -> Result<Option<Value>, Problem> {
+        let first = with_parameter(path, &format!("limit={PAGE}"));
+        let (mut next, mut items) = (first.clone(), Vec::new());
+        for _ in 0..MAX_PAGES {
+            let Some(mut page) = self.get_one(&next).await? else {
+                return Ok(None);
+            };
+            let Some(found) = page.get_mut("items").and_then(Value::as_array_mut) else {
+                return Ok(Some(page));
+            };
+            // They are about half of each object, and are never read.
+            for item in &mut *found {
+                if let Some(metadata) = item.get_mut("metadata").and_then(Value::as_object_mut) {
+                    metadata.remove("managedFields");
+                }
+            }
+            items.append(found);
+            match page["metadata"]["continue"]
+                .as_str()
+                .filter(|it| !it.is_empty())
+            {
+                Some(token) => next = format!("{first}&continue={}", escaped(token)),
+                None => {
+                    page["items"] = Value::Array(items);
+                    return Ok(Some(page));
+                }
+            }
+        }
+        Err(Problem::new(
+            TOO_LARGE,
+            format!("the list has more than {MAX_PAGES} pages"),
+        )
+        .at(path))
+    }
+
+    /// A plain-text resource, such as a pod's log. `None` if it cannot be read in time.
+    pub async fn text(&self, path: &str, within: Duration) -> Option<String> {
+        let call = Call {
+            accept: "*/*",
+            ..Call::get(path)
+        };
+        let mut connection = Connection::open(&self.target, within).await.ok()?;
+        let answer = connection.call(call, within).await.ok()?;
+        answer
+            .success()
+            .then(|| String::from_utf8_lossy(&answer.body).into_owned())
+    }
+
+    async fn get_one(&mut self, path: &str) -> Result<Option<Value>, Problem> {
         let answer = self.call(Call::get(path)).await?;
         match answer.status {
             404 => Ok(None),
@@ -199,5 +297,30 @@ mod tests {
         let problem = object("/api", answer(502, "<html>")).unwrap_err();
         assert_eq!(problem.what, "the API server answered 502: no reason given");
         assert_eq!(object("/api", answer(200, r#"{"a":1}"#)).unwrap()["a"], 1);
+    }
+
+    #[tokio::test]
+    async fn a_list_is_read_to_its_last_page() {
+        use serde_json::json;
+        let fake = crate::kube::testing::FakeApi::start().await;
+        let list = "/api/v1/namespaces/a/pods?fieldSelector=x";
+        fake.put(list, json!({"metadata": {"continue": "b+="}, "items": [1]}));
+        let second = format!("{list}&continue=b%2B%3D");
+        fake.put(&second, json!({"metadata": {"continue": ""}, "items": [2]}));
+        let mut api = Api::new(&fake.paths).unwrap();
+        assert_eq!(
+            api.get(list).await.unwrap().unwrap()["items"],
+            json!([1, 2])
+        );
+        for (path, expected) in [
+            ("/api/v1/nodes", true),
+            ("/apis/apps/v1/namespaces/a/deployments", true),
+            ("/api/v1/nodes/n1", false),
+            ("/api/v1/namespaces/kube-system", false),
+            ("/api/v1/namespaces/a/pods/b", false),
+            ("/version", false),
+        ] {
+            assert_eq!(is_list(path), expected, "{path}");
+        }
     }
 }

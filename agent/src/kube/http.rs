@@ -1,7 +1,7 @@
 //! Small HTTP client: bounded in time and size, one connection for a few calls in a row.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, header};
 use hyper_util::rt::TokioIo;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 /// Largest answer read: a table of some ten thousand nodes.
@@ -20,6 +20,9 @@ const MAX_ANSWER: usize = 16 * 1024 * 1024;
 
 /// Code of the error of a call that was never sent: the server had closed the connection, as it may at any time.
 pub const CLOSED: &str = "connection-closed";
+
+/// Code of the error of a call whose answer exceeds the size limit.
+pub const TOO_LARGE: &str = "answer-too-large";
 
 /// Where a server is, and by which name its certificate is checked.
 #[derive(Clone)]
@@ -115,8 +118,29 @@ impl Connection {
         handshake(stream, authority).await
     }
 
-    /// Any status is an answer; only no answer is an error.
+    /// Any status is an answer; only no answer is an error. A 429 with `Retry-After` means that the request was not processed, so it is
+    /// sent again after that delay, for as long as `within` allows.
     pub async fn call(&mut self, call: Call<'_>, within: Duration) -> Result<Answer, Problem> {
+        let end = Instant::now() + within;
+        let mut left = within;
+        loop {
+            let (answer, retry_after) = self.once(call.clone(), left).await?;
+            left = end.saturating_duration_since(Instant::now());
+            match retry_after.filter(|delay| answer.status == 429 && *delay < left) {
+                Some(delay) => {
+                    sleep(delay).await;
+                    left -= delay;
+                }
+                None => return Ok(answer),
+            }
+        }
+    }
+
+    async fn once(
+        &mut self,
+        call: Call<'_>,
+        within: Duration,
+    ) -> Result<(Answer, Option<Duration>), Problem> {
         let place = format!("{} {}{}", call.method, self.authority, call.path);
         let mut request = Request::builder()
             .method(call.method)
@@ -141,12 +165,18 @@ impl Connection {
                 false => unreachable(&place, &error.to_string()),
             })?;
             let status = answer.status().as_u16();
+            let retry_after = answer.headers().get(header::RETRY_AFTER);
+            let retry_after = retry_after.and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+            let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds.max(1)));
             let body = Limited::new(answer.into_body(), MAX_ANSWER)
                 .collect()
                 .await
-                .map_err(|error| unreachable(&place, &error.to_string()))?
+                .map_err(|error| match error.is::<LengthLimitError>() {
+                    true => Problem::new(TOO_LARGE, "the answer is too large").at(&place),
+                    false => unreachable(&place, &error.to_string()),
+                })?
                 .to_bytes();
-            Ok(Answer { status, body })
+            Ok((Answer { status, body }, retry_after))
         };
         bounded(&place, within, work).await
     }
@@ -280,5 +310,36 @@ mod tests {
             .await
             .unwrap_err();
         assert!(problem.what.contains("refused"), "{problem}");
+    }
+
+    #[tokio::test]
+    async fn a_throttled_request_is_sent_again_after_the_delay() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            for head in ["429 Busy\r\nretry-after: 1", "200 OK"] {
+                let _ = stream.read(&mut [0; 4096]).await;
+                let reply = format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
+                stream.write_all(reply.as_bytes()).await.unwrap();
+            }
+        });
+        let within = Duration::from_secs(20);
+        assert_eq!(
+            plain_get("127.0.0.1", port, "/", within)
+                .await
+                .unwrap()
+                .status,
+            200
+        );
+
+        // A disruption budget refuses an eviction without the header. A delay beyond the limit is not waited for.
+        for reply in [
+            "HTTP/1.1 429 No\r\ncontent-length: 0\r\n\r\n",
+            "HTTP/1.1 429 Busy\r\nretry-after: 60\r\ncontent-length: 0\r\n\r\n",
+        ] {
+            let answer = plain_get("127.0.0.1", serve(reply).await, "/", within).await;
+            assert_eq!(answer.unwrap().status, 429);
+        }
     }
 }

@@ -5,10 +5,12 @@
 //! - [`api`]: the API server of this host with the administrator's certificate;
 //! - [`own`]: where that API server listens; [`serving`]: the certificate that a server presents;
 //! - [`carrier`]: files that name an API server, [`objects`]: and objects that do (both pure);
-//! - [`kubectl`]: for what a few calls cannot do: applying manifests and waiting for rollouts.
+//! - [`health`]: the state of DNS, kube-proxy, the controllers and the add-ons;
+//! - [`kubectl`]: for what a few calls cannot do, such as applying manifests.
 
 pub mod api;
 pub mod carrier;
+pub mod health;
 pub mod http;
 pub mod kubeconfig;
 pub mod kubectl;

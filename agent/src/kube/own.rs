@@ -14,6 +14,11 @@ pub fn api_server(paths: &Paths) -> Option<(String, u16)> {
     advertised(&manifest).or_else(|| local_endpoint(paths).ok())
 }
 
+/// Where the API server listens, or will listen: a control plane has its kubeconfigs before it has the manifest.
+pub fn intended_api_server(paths: &Paths) -> Option<(String, u16)> {
+    api_server(paths).or_else(|| local_endpoint(paths).ok())
+}
+
 /// Also while a recovery has set its API server aside.
 pub fn is_control_plane(paths: &Paths) -> bool {
     [MANIFEST, ASIDE]

@@ -134,6 +134,8 @@ async fn answer(
     let path = path
         .replace("&resourceVersion=0", "")
         .replace("?resourceVersion=0", "");
+    // A test writes the pages of a list itself.
+    let path = path.replace("&limit=500", "").replace("?limit=500", "");
     let body = request.into_body().collect().await?.to_bytes();
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let mut objects = objects.lock().expect("lock");

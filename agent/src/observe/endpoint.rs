@@ -50,8 +50,9 @@ pub async fn view(
 ) -> EndpointView {
     let own = own::api_server(paths);
     let member = own.clone().or_else(|| etcd_address(paths));
+    let intended = own::intended_api_server(paths);
     let mut places = watched(pace);
-    let (mut carriers, unreadable) = carriers::find(paths, own.as_ref(), &places);
+    let (mut carriers, unreadable) = carriers::find(paths, intended.as_ref(), &places);
     places.extend(carriers.iter().filter_map(followed));
     let (served, dials, objects, homes, resolved) = tokio::join!(
         async {
@@ -98,4 +99,31 @@ fn watched(pace: &Pace) -> Vec<Place> {
 
 fn first(problems: [Option<Problem>; 3]) -> Option<Problem> {
     problems.into_iter().flatten().next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+
+    #[tokio::test]
+    async fn the_kubeconfigs_of_a_prepared_control_plane_are_local() {
+        // It has kubeconfigs and no static pods.
+        let api = FakeApi::start().await;
+        let (marks, pace, mut memory) = (Marks::default(), Pace::default(), Memory::default());
+        let view = view(
+            &api.paths,
+            &marks,
+            &pace,
+            Changed::Nothing,
+            &Ok(()),
+            &mut memory,
+        )
+        .await;
+        let found = view
+            .carriers
+            .iter()
+            .find(|it| it.place.ends_with("controller-manager.conf"));
+        assert_eq!(found.map(Carrier::kind), Some(CarrierKind::Local));
+    }
 }

@@ -3,9 +3,10 @@
 //! - [`host`]: the machine itself; [`etcd`], [`kube`], [`load_balancer`]: the local part of the cluster; [`quota`]: how large etcd may get;
 //!   [`starting`]: an API server that does not answer yet; [`suspects`]: nodes that have fallen silent;
 //!   [`endpoint`]: what of the cluster's endpoint is here; [`certificates`]: what ends some day.
-//!   Absent means unknown, and unknown is unsafe.
+//!   [`components`]: DNS, kube-proxy, the controllers and the add-ons. Absent means unknown, and unknown is unsafe.
 
 pub mod certificates;
+mod components;
 pub mod endpoint;
 pub mod etcd;
 pub mod host;
@@ -45,6 +46,7 @@ pub enum Changed {
 struct Memory {
     endpoint: endpoint::Memory,
     certificates: certificates::Memory,
+    components: components::Components,
     starting: starting::Starting,
     heard: suspects::Heard,
 }
@@ -83,6 +85,7 @@ impl Observer {
             endpoint::view(paths, &known, pace, changed, &answers, &mut memory.endpoint),
         );
         memory.starting.learn(kube.as_ref());
+        memory.components.fill(paths, &known, kube.as_mut()).await;
         look_at_suspects(
             paths,
             &pace.suspects,

@@ -1,6 +1,7 @@
 //! Order check: every health check that this node can make of itself now, each finding with its cause and the next step.
 
 mod balancer;
+mod causes;
 mod certificates;
 mod etcd;
 mod host;
@@ -45,13 +46,14 @@ async fn check_all(
 ) -> Vec<Finding> {
     let roles = Roles::of(cluster.distribution(), marks, action.voter);
     let paths = &context.paths;
-    let (services, clock, disks, etcd, kube, balancer) = tokio::join!(
+    let (services, clock, disks, etcd, kube, balancer, causes) = tokio::join!(
         services::check(cluster.distribution(), marks, action.voter),
         host::clock(),
         host::disks(context, documents, roles.etcd, roles.containers),
         observe::etcd::view(paths, marks),
         observe::kube::view(paths, marks, &Ok(())),
         observe::load_balancer::view(paths, marks),
+        causes::find(context, roles.containers, roles.etcd),
     );
     let mut findings = services;
     if findings.is_empty() {
@@ -71,6 +73,7 @@ async fn check_all(
             roles.etcd,
         ));
         findings.extend(host::installed(context, cluster, documents).await);
+        causes::add(&mut findings, causes);
     }
     if roles.load_balancer {
         findings.extend(balancer::judge(balancer.as_ref()));
@@ -78,7 +81,16 @@ async fn check_all(
     findings.extend(certificates::check(paths, SystemTime::now()));
     findings.extend(disks);
     findings.push(clock);
+    name_node(&mut findings, &node.name);
     findings
+}
+
+/// Fills in the node's name where a next step is `quorate logs NODE`.
+fn name_node(findings: &mut [Finding], node: &str) {
+    let problems = findings.iter_mut().filter_map(|it| it.problem.as_mut());
+    for problem in problems.filter(|_| !node.is_empty()) {
+        problem.next = problem.next.replace("logs NODE", &format!("logs {node}"));
+    }
 }
 
 /// Of a member: promoted to a voter it counts for the quorum, whether the rest of its join was done or not.

@@ -104,6 +104,10 @@ async fn reset(context: &Context, order: &Reset, action: &Action) -> Done {
 /// What a kill has left of certificates, before anything relies on them. An order inside the daemon may not write there; then the unit
 /// that the daemon has started for it, or the next order in a unit, does it.
 fn complete_pairs(context: &Context, action: &Action) -> Result<(), Problem> {
+    // A check runs beside other orders, one of which may be installing a pair right now.
+    if matches!(action, Action::Check(_)) {
+        return Ok(());
+    }
     match pair::complete_all(&context.paths) {
         Err(problem) if action.runs_in_unit() => Err(problem),
         Err(problem) => {

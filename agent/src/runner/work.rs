@@ -5,7 +5,8 @@ use super::recover::{Found, Recovery, recover as judge};
 use super::systemd::unit_of;
 use super::{Ending, Job, Launcher, Runner, sealed};
 use crate::journal::{State, now_ms};
-use quorate_proto::v1::{OrderResult, OrderStatus, Problem};
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Order, OrderResult, OrderStatus, Problem};
 use std::sync::{Arc, Weak};
 use tokio::sync::mpsc;
 
@@ -31,16 +32,12 @@ pub async fn recover(runner: &Arc<Runner>) -> Result<Vec<Work>, Problem> {
             sealed_there: sealed::is_there(&runner.settings.paths, &id),
             now_ms: now_ms(),
         };
-        let in_unit = entry
-            .order
-            .action
-            .as_ref()
-            .is_some_and(|a| a.runs_in_unit());
+        let queued = is_queued(&entry.order);
         let recovery = judge(&entry, timeout_of(&entry.order), found);
         tracing::info!(order = id, ?recovery, "an order was under way");
         match recovery {
             Recovery::Attach => again.insert(0, Work::Attach(id)),
-            Recovery::Rerun if in_unit => again.push(Work::Run(id)),
+            Recovery::Rerun if queued => again.push(Work::Run(id)),
             Recovery::Rerun => runner.spawn_in_place(id),
             Recovery::Interrupted(problem) => runner.finish(interrupted(&id, problem), None),
             Recovery::Forget => runner.book().journal.forget(&id)?,
@@ -48,6 +45,12 @@ pub async fn recover(runner: &Arc<Runner>) -> Result<Vec<Work>, Problem> {
         }
     }
     Ok(again)
+}
+
+/// Whether the order waits for the unit orders before it. A check changes nothing, and is needed most while another order is stuck.
+pub fn is_queued(order: &Order) -> bool {
+    let action = order.action.as_ref();
+    action.is_some_and(|it| it.runs_in_unit() && !matches!(it, Action::Check(_)))
 }
 
 /// One order at a time: they change packages, services and certificates of the same machine.
@@ -84,7 +87,12 @@ async fn step(runner: &Runner, work: Work) {
 }
 
 pub async fn run_in_place(runner: &Runner, id: &str) {
-    let launcher = runner.settings.short.clone();
+    let entry = runner.book().journal.get(id).ok().flatten();
+    let action = entry.and_then(|entry| entry.order.action);
+    let launcher: Arc<dyn Launcher> = match action.is_some_and(|it| it.runs_in_unit()) {
+        true => runner.settings.units.clone(),
+        false => runner.settings.short.clone(),
+    };
     run(runner, &*launcher, id).await;
 }
 

@@ -43,7 +43,13 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             continue;
         }
         parts.push(cluster_lines(shared, record)?);
-        let (voters, intent) = (voters(&shared.agents_of(record)), wants::intent(record));
+        let agents = shared.agents_of(record);
+        let (voters, intent) = (voters(&agents), wants::intent(record));
+        let components = status::components::lines(record, &agents, Time(shared.now_ms()));
+        let (of_cluster, of_nodes): (Vec<_>, Vec<_>) = components
+            .into_iter()
+            .partition(|it| it.category == "cluster");
+        parts.push(of_cluster);
         for node in &record.spec.nodes {
             if asked.len() == CHECKED_AT_ONCE {
                 answers.extend(asked.join_next().await.and_then(Result::ok));
@@ -55,7 +61,12 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
                 parts.len(),
                 ask_node(Arc::clone(shared), name.clone(), order),
             );
-            asked.spawn(async move { (place, lines.await) });
+            let reported = of_nodes
+                .iter()
+                .filter(|it| it.node == *name)
+                .cloned()
+                .collect();
+            asked.spawn(async move { (place, with_reported(lines.await, reported)) });
             parts.push(Vec::new());
         }
     }
@@ -67,6 +78,17 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
     }
     let lines = parts.into_iter().flatten().collect();
     Ok(CheckResponse { lines })
+}
+
+/// Adds what a node's last report says of its controllers, unless its own check has just found out more.
+fn with_reported(mut lines: Vec<CheckLine>, reported: Vec<CheckLine>) -> Vec<CheckLine> {
+    let name = |line: &CheckLine| line.finding.as_ref().map(|it| it.name.clone());
+    for line in reported {
+        if !lines.iter().any(|it| name(it) == name(&line)) {
+            lines.push(line);
+        }
+    }
+    lines
 }
 
 /// The peer addresses of those who vote in etcd, by the newest member list of all. Without a quorum none is confirmed, and just then it
@@ -123,7 +145,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         Some(
             Problem::new("etcd-unknown", "no member gives a linearizable member list")
                 .because("quorum is lost, or no member's agent is connected")
-                .next("quorate nodes; journalctl -u quorate-agent on a member"),
+                .next("quorate nodes; quorate logs NODE etcd"),
         )
     } else if etcd.healthy_voters < etcd.voters {
         Some(
@@ -156,7 +178,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
             )
             .at(balancer.node.clone())
             .because(balancer.detail.clone())
-            .next(format!("on {}: systemctl status haproxy", balancer.node))
+            .next(format!("quorate logs {} haproxy", balancer.node))
         });
         let severity = if problem.is_some() {
             Severity::Fatal

@@ -10,6 +10,7 @@ use super::endpoint::refuse;
 use super::observe::{self, Sources};
 use super::records::*;
 use super::shared::Shared;
+use super::status::components;
 use super::tracker::Tracker;
 use super::{pending_settings, view, wants};
 use crate::spec::resolve::{self, Examined};
@@ -62,6 +63,8 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
     warnings.extend_from_slice(&considered.warnings);
     let pending_settings = pending_settings::of(record);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
+    let down = components::down(&components::lines(record, &shared.agents_of(record), *now));
+    warnings.extend(down.iter().map(|it| format!("the cluster waits for {it}")));
     warnings.extend(unfit::warnings(&*shared.artifacts, &record.spec, |node| {
         let name = &node.config.name;
         let known = intent.node(&NodeName(name.clone()))?;

@@ -1,5 +1,6 @@
 //! What `quorate status` shows, from the same facts that decisions are made from.
 
+pub(super) mod components;
 mod lately;
 mod nodes;
 
@@ -127,20 +128,28 @@ pub(super) fn one(
     facts.troubles = operation.map(|it| it.troubles).unwrap_or_default().into();
     let round = round::next(&facts, intent, now);
     let etcd = etcd(&facts, &agents);
+    let down = match record.shutdown {
+        Some(_) => Vec::new(),
+        None => components::down(&components::lines(record, &agents, now)),
+    };
+    let health = match health(record, intent, &facts, &round, &etcd) {
+        "healthy" if !down.is_empty() => "degraded",
+        health => health,
+    };
     Ok(ClusterStatus {
         id: record.id.clone(),
         name: record.name.clone(),
         distribution: record.spec.cluster.distribution,
         version: record.spec.cluster.version.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
-        health: health(record, intent, &facts, &round, &etcd).to_owned(),
+        health: health.to_owned(),
         nodes: nodes::all(record, &facts, &round, &agents, now),
         etcd: Some(etcd),
         load_balancers: load_balancers(record, &agents, now),
         certificates: certificates(shared, &agents),
         operation: record.operation.clone().unwrap_or_default(),
         membership: membership_line(&facts, &round.membership, record.shutdown.is_some()),
-        waiting_on: waiting_on(&facts, intent, &round, now),
+        waiting_on: [waiting_on(&facts, intent, &round, now), down].concat(),
         orphans: super::orphans::shown(record, &facts, intent, now),
         shutdown_unix: record
             .shutdown

@@ -68,6 +68,8 @@ pub struct Node {
     pub no_room: u32,
     /// A drill has it down.
     pub down: bool,
+    /// What it reports of DNS, kube-proxy and the add-ons, and of its own controllers.
+    pub components: (Vec<Finding>, Vec<Finding>),
 }
 
 #[derive(Default)]
@@ -263,6 +265,8 @@ fn kube_view(state: &State, name: &str) -> Option<KubeView> {
         nodes_known: true,
         nodes: nodes.chain(state.objects.iter().cloned()).collect(),
         lives: lives.collect(),
+        cluster_components: me.components.0.clone(),
+        own_components: me.components.1.clone(),
         ..KubeView::default()
     })
 }

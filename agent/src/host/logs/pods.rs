@@ -97,6 +97,26 @@ pub fn read(
     Ok(page)
 }
 
+/// The newest run of a container.
+pub struct NewestAttempt {
+    /// The folder of the container's logs, which is another one for each pod.
+    pub folder: PathBuf,
+    pub restarts: u32,
+    /// When the log was last written, or created if it is empty.
+    pub modified_ms: i64,
+}
+
+impl Container<'_> {
+    pub fn newest_attempt(self, paths: &Paths) -> Option<NewestAttempt> {
+        let file = files(paths, self).pop()?;
+        Some(NewestAttempt {
+            folder: file.path.parent()?.to_owned(),
+            restarts: file.attempt,
+            modified_ms: file.metadata.mtime() * 1_000 + file.metadata.mtime_nsec() / 1_000_000,
+        })
+    }
+}
+
 /// The file and offset at which a cursor continues. After a restart or a rotation, the rest of the old file comes first.
 fn resume<'a>(files: &'a [LogFile], cursor: &str) -> Option<(&'a LogFile, u64)> {
     let (inode, offset) = cursor.split_once(':')?;

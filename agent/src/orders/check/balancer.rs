@@ -14,14 +14,14 @@ pub fn judge(view: Option<&LoadBalancerView>) -> Vec<Finding> {
                 "the state of the load balancer is not known",
             )
             .because("its agent has not looked at it yet")
-            .next("look at `journalctl -u haproxy` on the node"),
+            .next("quorate logs NODE haproxy"),
         )];
     };
     if !view.running {
         let problem = view.problem.clone().unwrap_or_else(|| {
             Problem::new("load-balancer-down", "the load balancer does not run")
                 .because("it was stopped, or ended by itself")
-                .next("look at `journalctl -u haproxy` on the node")
+                .next("quorate logs NODE haproxy")
         });
         return vec![fatal(NAME, problem)];
     }

@@ -47,7 +47,7 @@ fn judge_member(view: &EtcdView) -> Finding {
         let problem = view.problem.clone().unwrap_or_else(|| {
             Problem::new("etcd-down", "etcd does not answer on this node")
                 .because("it does not run, or is about to start")
-                .next("look at etcd's log on the node")
+                .next("quorate logs NODE etcd")
         });
         return fatal(NAME, problem);
     }
@@ -108,7 +108,7 @@ fn judge_alarms(view: &EtcdView) -> Finding {
             NAME,
             Problem::new("etcd-alarms-unknown", "etcd does not tell its alarms")
                 .because("it is busy, or cut off from the other members")
-                .next("look at etcd's log on the node"),
+                .next("quorate logs NODE etcd"),
         );
     }
     if view.alarms.is_empty() {

@@ -26,7 +26,7 @@ fn judge_kubelet(view: &KubeView) -> Finding {
         )
         .at("http://127.0.0.1:10248/healthz")
         .because("it is down, or cannot reach containerd or the API server")
-        .next("look at `journalctl -u kubelet` on the node"),
+        .next("quorate logs NODE kubelet"),
     )
 }
 
@@ -43,8 +43,7 @@ fn judge_api(view: &KubeView) -> Finding {
         false => problem,
     };
     let problem = match problem.next.is_empty() {
-        true => problem
-            .next("look at the log of kube-apiserver: `crictl logs` or /var/log/pods on the node"),
+        true => problem.next("quorate logs NODE kube-apiserver"),
         false => problem,
     };
     fatal(NAME, problem)
@@ -75,7 +74,7 @@ fn judge_node(view: &KubeView, name: &str) -> Option<Finding> {
         Some(node) if node.unschedulable => warning(
             NAME,
             problem("this node takes no new pods: it is cordoned".into())
-                .because("somebody has drained or cordoned it, and not ended that")
+                .because("it was drained or cordoned, and has not been uncordoned")
                 .next(format!(
                     "kubectl uncordon {name}, when the work on it is done"
                 )),

@@ -60,7 +60,7 @@ fn judge(name: &str, unit: &Unit) -> Finding {
     let problem = |what: String| {
         Problem::new("service", what)
             .at(format!("{name}.service"))
-            .next(format!("look at `journalctl -u {name}` on the node"))
+            .next(format!("quorate logs NODE {name}"))
     };
     if unit.active != "active" {
         let what = format!("{name} is {} ({})", unit.active, unit.sub);

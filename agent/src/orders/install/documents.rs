@@ -52,7 +52,7 @@ impl Documents {
     }
 
     /// The last document of a kind that has the field wins, as when they are merged.
-    fn field(&self, kind: &str, path: &[&str]) -> Option<&Value> {
+    pub fn field(&self, kind: &str, path: &[&str]) -> Option<&Value> {
         self.0
             .iter()
             .filter(|document| document.get("kind").and_then(Value::as_str) == Some(kind))

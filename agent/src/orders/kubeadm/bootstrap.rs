@@ -13,6 +13,7 @@ use crate::kube::api::{self, Api};
 use crate::kube::http::authority;
 use crate::kube::kubeconfig::{Kubeconfig, with_server};
 use crate::kube::objects::kube_proxy;
+use crate::orders::install::documents::Documents;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -49,13 +50,27 @@ async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
 }
 
 async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
-    phase(context, &["addon", "all"], config).await?;
+    if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
+        phase(context, &["addon", addon], config).await?;
+    }
     let mut api = Api::new(&context.paths)?;
     let made = api.get(kube_proxy::DAEMON_SET).await?;
     if let Some(patch) = made.as_ref().and_then(kube_proxy::request_patch) {
         api.merge(kube_proxy::DAEMON_SET, &patch).await?;
     }
     Ok(())
+}
+
+/// `kubeadm init` skips the phases of disabled add-ons, but the phases themselves install them regardless.
+fn addon_phase(documents: &Documents) -> Option<&'static str> {
+    let disabled =
+        |addon| documents.field("ClusterConfiguration", &[addon, "disabled"]) == Some(&json!(true));
+    match (disabled("dns"), disabled("proxy")) {
+        (false, false) => Some("all"),
+        (false, true) => Some("coredns"),
+        (true, false) => Some("kube-proxy"),
+        (true, true) => None,
+    }
 }
 
 /// Whether this kubeadm's init calls the API server beside it; older ones call it through the endpoint.
@@ -165,5 +180,25 @@ mod tests {
                 "jws-kubeconfig-abcdef": null,
             }})
         );
+    }
+
+    #[test]
+    fn disabled_addons_are_not_installed() {
+        for (settings, expected) in [
+            ("dns: {disabled: false}", Some("all")),
+            ("proxy: {disabled: true}", Some("coredns")),
+            ("dns: {disabled: true}", Some("kube-proxy")),
+            ("dns: {disabled: true}, proxy: {disabled: true}", None),
+        ] {
+            let cluster = quorate_proto::v1::ClusterConfig {
+                kubeadm_documents: vec![format!("{{kind: ClusterConfiguration, {settings}}}")],
+                ..Default::default()
+            };
+            assert_eq!(
+                addon_phase(&Documents::of(&cluster).unwrap()),
+                expected,
+                "{settings}"
+            );
+        }
     }
 }

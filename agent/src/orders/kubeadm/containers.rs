@@ -99,7 +99,7 @@ pub async fn end(context: &Context, stage: Stage) -> Result<(), Problem> {
     )
     .at(left.into_iter().collect::<Vec<_>>().join(", "))
     .because("their processes wait for a disk or a network file system")
-    .next("look at them: ctr --namespace k8s.io tasks ls; it is tried again"))
+    .next("restore that disk or file system; the step is tried again"))
 }
 
 /// As a crash would: nobody is asked, and what others need does not end last.
@@ -112,6 +112,11 @@ pub async fn kill(context: &Context, whose: Whose) -> Result<(), Problem> {
     context.say(format!("killing {} containers", begun.len()));
     signal(&begun, "SIGKILL").await;
     Ok(())
+}
+
+/// Whether the container of this control plane component runs.
+pub async fn is_running(component: &str) -> Result<bool, Problem> {
+    Ok(!running(&[of_control_plane(component)]).await?.is_empty())
 }
 
 /// What is left of the stage at the end of this time.

@@ -1,6 +1,8 @@
 //! Makes a control plane of a voter: waits until it serves, and marks its Node as kubeadm does. Does not wait for the Node to be Ready:
 //! the network may be brought by the first manifests, later.
 
+mod controllers;
+
 use super::config::Config;
 use super::layout::Layout;
 use super::phase::phase;
@@ -25,6 +27,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         true => first(context, &config).await?,
         false => further(context, &config).await?,
     }
+    controllers::started(context).await?;
     ready::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);

@@ -3,7 +3,8 @@
 
 use super::config::Config;
 use super::layout::Layout;
-use super::ready::{START_LIMIT, until};
+use super::ready::crash::ETCD;
+use super::ready::{until, until_started};
 use crate::context::Context;
 use crate::host::files;
 use crate::kube::http::plain_get;
@@ -92,7 +93,7 @@ fn server_id(metrics: &str) -> Option<u64> {
 
 /// Until the etcd of this node serves.
 pub async fn healthy(context: &Context, config: &Config) -> Result<(), Problem> {
-    until(context, "the etcd of this node", START_LIMIT, async || {
+    until_started(context, "the etcd of this node", &[ETCD], async || {
         let answer = plain_get(config.loopback(), METRICS_PORT, "/health", ANSWER).await?;
         match answer.success() {
             true => Ok(()),
@@ -101,6 +102,13 @@ pub async fn healthy(context: &Context, config: &Config) -> Result<(), Problem> 
         }
     })
     .await
+}
+
+/// Whether the etcd of this node runs, healthy or not.
+pub async fn answers(config: &Config) -> Result<(), Problem> {
+    plain_get(config.loopback(), METRICS_PORT, "/metrics", ANSWER)
+        .await
+        .map(drop)
 }
 
 /// Until the etcd of this node neither answers nor holds its data.

@@ -1,8 +1,11 @@
 //! Waits for what kubelet and API server of this node come to. Each asks the thing itself and is bounded.
 
+pub mod crash;
+
 use crate::context::Context;
 use crate::kube::api::{self, Api};
 use crate::kube::http::{Answer, Call, Connection, Target, plain_get};
+use crash::{API_SERVER, ETCD};
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -22,28 +25,39 @@ pub async fn until<T>(
     limit: Duration,
     mut ask: impl AsyncFnMut() -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    let end = Instant::now() + limit.min(context.time_left());
+    let limit = limit.min(context.time_left());
+    let end = Instant::now() + limit;
     loop {
         match ask().await {
             Ok(answer) => return Ok(answer),
             Err(problem) if Instant::now() >= end => {
-                return Err(
-                    Problem::new("not-ready", format!("waited in vain for {what}"))
-                        .at(problem.r#where)
-                        .because(problem.what)
-                        .next("look at `journalctl -u kubelet` and `crictl ps -a` on the node"),
-                );
+                let node = context.node().map_or("NODE", |node| &node.name);
+                let what = format!("timed out after {} s waiting for {what}", limit.as_secs());
+                return Err(Problem::new("not-ready", what)
+                    .at(problem.r#where)
+                    .because(problem.what)
+                    .next(format!("quorate check; quorate logs {node} kubelet")));
             }
             Err(_) => tokio::time::sleep(ASK_EVERY).await,
         }
     }
 }
 
+/// Like [`until`], for something that needs the kubelet and these static pods. Fails early if one of them cannot start.
+pub async fn until_started<T>(
+    context: &Context,
+    what: &str,
+    pods: &[&'static str],
+    ask: impl AsyncFnMut() -> Result<T, Problem>,
+) -> Result<T, Problem> {
+    crash::guard(context, pods, until(context, what, START_LIMIT, ask)).await
+}
+
 /// Until the API server of this node says that it is ready.
 pub async fn api(context: &Context) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
     let what = "the API server of this node";
-    until(context, what, START_LIMIT, async || {
+    until_started(context, what, &[ETCD, API_SERVER], async || {
         let answer = readyz(&target).await?;
         match answer.success() {
             true => Ok(()),
@@ -60,7 +74,7 @@ pub async fn api(context: &Context) -> Result<(), Problem> {
 pub async fn answers(context: &Context) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
     let what = "the API server of this node to answer";
-    until(context, what, START_LIMIT, async || {
+    until_started(context, what, &[ETCD, API_SERVER], async || {
         readyz(&target).await.map(drop)
     })
     .await
@@ -76,7 +90,7 @@ pub async fn registered(context: &Context) -> Result<Value, Problem> {
     let path = node_path(&context.node()?.name);
     let mut api = Api::new(&context.paths)?;
     let what = "the kubelet to register its node";
-    until(context, what, START_LIMIT, async || {
+    until_started(context, what, &[ETCD, API_SERVER], async || {
         let node = api.get(&path).await?;
         node.ok_or_else(|| Problem::new("not-ready", "there is no such node").at(&path))
     })
@@ -84,7 +98,7 @@ pub async fn registered(context: &Context) -> Result<Value, Problem> {
 }
 
 pub async fn kubelet(context: &Context) -> Result<(), Problem> {
-    until(context, "the kubelet", START_LIMIT, async || {
+    until_started(context, "the kubelet", &[], async || {
         kubelet_health(ANSWER).await
     })
     .await

@@ -4,6 +4,7 @@
 use super::config::Config;
 use super::layout::Layout;
 use super::phase::phase;
+use super::ready::crash;
 use super::{claim, etcd_data, kubelet, member, ready};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::gauges;
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// An etcd whose image is there follows its leader within a second.
 const FOLLOWS_SOON: Duration = Duration::from_secs(3);
+/// Long enough to see a crash loop or a failing mount, and within the order's time.
+const STARTS_WITHIN: Duration = Duration::from_secs(40);
 
 pub async fn run(context: &Context, action: &StartMember) -> Done {
     claim::require(context)?;
@@ -32,6 +35,10 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     }
     marks::begins_anew(&context.paths)?;
     member::settle(context, &config, action.member_id).await?;
+    // It may have been prepared with settings that the cluster file has corrected since.
+    if crash::kubelet_down(context).await.is_some() {
+        kubelet::start(context, &config).await?;
+    }
     let of_etcd = etcd_data::keep(context, &config)?.for_existing_etcd(&action.initial_cluster);
     phase(context, &["etcd", "local"], &of_etcd).await?;
     // Others count on this member from its promotion on.
@@ -48,6 +55,16 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         },
     )
     .await;
+    // An etcd that is only slow is left to the promotion, but one that cannot start is reported with its cause.
+    let runs = ready::until(context, "etcd", STARTS_WITHIN, async || {
+        member::answers(&config).await
+    });
+    if let Err(problem) = crash::guard(context, &[crash::ETCD], runs).await {
+        if problem.is_permanent() {
+            return Err(problem);
+        }
+        context.say(format!("etcd has not started yet: {}", problem.cause));
+    }
     // Its own key, which it has made by now: with an empty one it would not start, nor would this voter.
     kubelet::flush(&Layout::of(&context.paths))?;
     Ok(Outcome::done())

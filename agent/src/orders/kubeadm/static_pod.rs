@@ -5,7 +5,7 @@
 //! has to know how the container runtime names it. The file is mounted alone, so that only a new container sees a renamed one.
 
 use super::layout::Layout;
-use super::ready::{START_LIMIT, until};
+use super::ready::until_started;
 use crate::context::Context;
 use crate::host::files;
 use crate::kube::api::Api;
@@ -33,7 +33,7 @@ impl Component {
         }
     }
 
-    fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Component::ControllerManager => "kube-controller-manager",
             Component::Scheduler => "kube-scheduler",
@@ -83,7 +83,7 @@ async fn runs(context: &Context, component: Component, mark: &str) -> Result<(),
         component.name()
     );
     let mut api = Api::new(&context.paths)?;
-    until(context, component.name(), START_LIMIT, async || {
+    until_started(context, component.name(), &[component.name()], async || {
         let pod = api.get(&path).await?.unwrap_or_default();
         match is_ready(&pod, mark) {
             true => Ok(()),

@@ -3,6 +3,7 @@
 use super::config::Config;
 use super::layout::{BOOTSTRAP_KUBELET, Layout};
 use super::phase::kubeadm;
+use super::ready::crash;
 use super::{CRI_SOCKET, claim, kubelet, ready, remains};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
@@ -40,7 +41,7 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
         let config = Config::build(context.cluster()?, context.node()?)?;
         let material = context.material()?;
         let text = config.for_join(&material.token, &material.ca_hashes);
-        kubeadm(context, &["join"], &text).await?;
+        crash::guard(context, &[], kubeadm(context, &["join"], &text)).await?;
     }
     files::flush(&context.paths.kubernetes())?;
     kubelet::flush(&layout)?;

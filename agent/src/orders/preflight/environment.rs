@@ -1,4 +1,6 @@
-//! Surroundings that get in the way: firewalls, and proxies for addresses of the cluster.
+//! Surroundings that get in the way: firewalls, proxies for addresses of the cluster, and name servers that pods cannot use.
+
+mod resolver;
 
 use super::finding::{ok, warning};
 use super::packet_filter;
@@ -36,6 +38,8 @@ pub async fn check(
         });
         variables.extend(own);
         findings.push(judge_proxy(&variables, &addresses(cluster, node)));
+        let resolved = active("systemd-resolved.service").await;
+        findings.extend(resolver::check(&context.paths, cluster, resolved));
     }
     findings
 }

@@ -95,3 +95,20 @@ async fn what_a_crash_interrupted_is_taken_up_or_reported() {
     drop(session);
     agent.kill().await;
 }
+
+#[tokio::test]
+async fn a_check_is_answered_while_another_order_waits() {
+    let (node, mut coordinator) = Node::new().await;
+    let agent = node.start().await;
+    let mut session = welcomed(&mut coordinator, 1).await;
+    session.deliver(&install(1, "wait"), &[]).await;
+    let check = Order {
+        action: Some(Action::Check(quorate_proto::v1::Check::default())),
+        ..short(2)
+    };
+    session.deliver(&check, &[]).await;
+    assert_eq!(session.done().await.result.expect("result").id, id(2));
+    node.script.go.notify_one();
+    drop(session);
+    agent.kill().await;
+}

@@ -1,11 +1,11 @@
-//! What is shown of a member that says nothing any more.
+//! The health that is shown for a silent member and for components that are down.
 
 use crate::engine::api::EngineApi;
 use crate::engine::handle::Engine;
 use crate::engine::tests::{apply, end, start};
 use crate::engine::world::World;
 use crate::store::Store;
-use quorate_proto::v1::{ClusterStatus, StatusRequest};
+use quorate_proto::v1::{CheckRequest, ClusterStatus, Finding, Problem, Severity, StatusRequest};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,4 +43,58 @@ async fn a_dead_member_does_not_look_healthy_for_long() {
     assert!((7_000..8_000).contains(&silent_ms), "{silent_ms}");
     let etcd = shown.etcd.unwrap_or_default();
     assert_eq!((etcd.healthy_voters, etcd.voters), (2, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_is_degraded_while_a_component_is_down() {
+    let world = World::new(&["n1", "n2", "n3"]);
+    world.state().kubernetes = true;
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let file = FILE
+        .replace(
+            "distribution: etcd",
+            "distribution: kubeadm\nversion: v1.33.13",
+        )
+        .replace("[etcd]", "[control-plane]");
+    let (operation, _) = apply(&engine, file).await.expect("applied");
+    end(&engine, &operation).await;
+    assert_eq!(status(&engine).await.health, "healthy", "older agents");
+
+    let finding = |name: &str, severity: Severity| Finding {
+        name: name.to_owned(),
+        severity: severity as i32,
+        problem: Some(Problem::new("x", "it crashes").because("bad flag")),
+    };
+    let (up, down) = (Severity::Ok, Severity::Fatal);
+    for (dns, scheduler_of_n2, expected) in [
+        ([up, down, down], up, None),
+        ([down, down, down], up, Some("DNS")),
+        ([up, up, up], down, Some("Scheduler")),
+    ] {
+        for ((name, node), dns) in world.state().nodes.iter_mut().zip(dns) {
+            let scheduler = if name == "n2" { scheduler_of_n2 } else { up };
+            node.components = (
+                vec![finding("DNS", dns)],
+                vec![finding("Scheduler", scheduler)],
+            );
+        }
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        let shown = status(&engine).await;
+        assert_eq!(shown.health, expected.map_or("healthy", |_| "degraded"));
+        let reason = expected.map(|name| format!("{name} to recover: it crashes (bad flag)"));
+        assert_eq!(shown.waiting_on, Vec::from_iter(reason));
+
+        let checked = engine.check("admin/test", CheckRequest::default()).await;
+        let findings = checked
+            .expect("check")
+            .lines
+            .into_iter()
+            .filter_map(|it| it.finding);
+        let findings: Vec<Finding> = findings
+            .filter(|it| it.name == "DNS" || it.name == "Scheduler")
+            .collect();
+        assert_eq!(findings.len(), 4);
+        let failed = findings.iter().find(|it| it.severity() == down);
+        assert_eq!(failed.map(|it| it.name.as_str()), expected);
+    }
 }

@@ -1,0 +1,180 @@
+//! Asks the cluster DNS for the `kubernetes` Service, at the address that pods use.
+
+use super::workload::items;
+use crate::kube::api::{Api, cached, escaped};
+use crate::paths::Paths;
+use quorate_proto::v1::Problem;
+use serde_json::Value;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+use tokio::net::UdpSocket;
+
+pub const SERVICE: &str = "/api/v1/namespaces/kube-system/services/kube-dns";
+const ANSWER: Duration = Duration::from_millis(700);
+/// A datagram may be lost.
+const TRIES: usize = 2;
+const HEADER_BYTES: usize = 12;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resolution {
+    /// The cluster has no `kube-dns` Service.
+    NotInstalled,
+    /// With a sentence that says what was resolved.
+    Resolved(String),
+    /// A DNS pod answers at its own address, but the Service's address does not lead to it from this node.
+    PodOnly(Problem),
+    Failed(Problem),
+}
+
+pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem> {
+    let Some(service) = api.get(SERVICE).await? else {
+        return Ok(Resolution::NotInstalled);
+    };
+    let name = format!("kubernetes.default.svc.{}", cluster_domain(paths));
+    let failed = |cause: String| {
+        Problem::new(
+            "dns-unavailable",
+            format!("the cluster DNS does not resolve {name}"),
+        )
+        .because(cause)
+        .next("kubectl -n kube-system logs -l k8s-app=kube-dns")
+    };
+    let slices = format!(
+        "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector={}",
+        escaped("kubernetes.io/service-name=kube-dns")
+    );
+    let slices = api.get(&cached(&slices)).await?.unwrap_or_default();
+    let (Some(address), Some(pod)) = (service_address(&service), ready_pod(&slices)) else {
+        return Ok(Resolution::Failed(failed(
+            "the Service kube-dns has no ready endpoint".to_owned(),
+        )));
+    };
+    let resolved =
+        |server: SocketAddr| Resolution::Resolved(format!("{} resolves {name}", server.ip()));
+    let Err(error) = query(address, &name).await else {
+        return Ok(resolved(address));
+    };
+    let cause = format!("{address}: {error}");
+    Ok(match query(pod, &name).await {
+        // A host without a default route cannot send to a Service's address. Pods have a route of their own.
+        Ok(()) if error.kind() == ErrorKind::NetworkUnreachable => resolved(pod),
+        Ok(()) => Resolution::PodOnly(
+            failed(format!("{cause}, although the DNS pod at {pod} answers"))
+                .next("check kube-proxy or its replacement, and the pod network between the nodes"),
+        ),
+        Err(of_pod) => {
+            Resolution::Failed(failed(format!("{cause}; the DNS pod at {pod}: {of_pod}")))
+        }
+    })
+}
+
+/// The domain that the kubelet gives to pods.
+fn cluster_domain(paths: &Paths) -> String {
+    let text = std::fs::read_to_string(paths.at("/var/lib/kubelet/config.yaml"));
+    let config: Value = serde_saphyr::from_str(&text.unwrap_or_default()).unwrap_or_default();
+    let domain = config["clusterDomain"].as_str().filter(|it| !it.is_empty());
+    domain.unwrap_or("cluster.local").to_owned()
+}
+
+fn service_address(service: &Value) -> Option<SocketAddr> {
+    address(&service["spec"]["clusterIP"], &service["spec"]["ports"])
+}
+
+fn ready_pod(slices: &Value) -> Option<SocketAddr> {
+    items(slices).iter().find_map(|slice| {
+        let mut endpoints = slice["endpoints"].as_array()?.iter();
+        let ready = endpoints.find(|it| it["conditions"]["ready"] != false)?;
+        address(&ready["addresses"][0], &slice["ports"])
+    })
+}
+
+fn address(ip: &Value, ports: &Value) -> Option<SocketAddr> {
+    let port = ports
+        .as_array()?
+        .iter()
+        .find(|it| it["protocol"] == "UDP")?;
+    let port = u16::try_from(port["port"].as_u64()?).ok()?;
+    Some(SocketAddr::new(ip.as_str()?.parse().ok()?, port))
+}
+
+/// Succeeds if the server has an address record for the name.
+async fn query(server: SocketAddr, name: &str) -> io::Result<()> {
+    const A: u8 = 1;
+    const AAAA: u8 = 28;
+    // In a dual-stack cluster, the `kubernetes` Service has an address of one family only.
+    let (any, types): (IpAddr, _) = match server {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), [A, AAAA]),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED.into(), [AAAA, A]),
+    };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(server).await?;
+    for record_type in types {
+        let header = exchange(&socket, &question(name, record_type)?).await?;
+        let answers = u16::from_be_bytes([header[6], header[7]]);
+        match header[3] & 0x0f {
+            0 if answers > 0 => return Ok(()),
+            0 => {}
+            2 => return Err(io::Error::other("the answer is SERVFAIL")),
+            3 => return Err(io::Error::other("the answer is NXDOMAIN")),
+            code => {
+                return Err(io::Error::other(format!(
+                    "the answer has error code {code}"
+                )));
+            }
+        }
+    }
+    Err(io::Error::other("the answer has no address"))
+}
+
+/// Returns the header of the response.
+async fn exchange(socket: &UdpSocket, question: &[u8]) -> io::Result<[u8; HEADER_BYTES]> {
+    for _ in 0..TRIES {
+        socket.send(question).await?;
+        let mut header = [0; HEADER_BYTES];
+        if let Ok(received) = tokio::time::timeout(ANSWER, socket.recv(&mut header)).await
+            && received? == HEADER_BYTES
+            && header[..2] == question[..2]
+        {
+            return Ok(header);
+        }
+    }
+    Err(io::Error::new(ErrorKind::TimedOut, "no answer"))
+}
+
+fn question(name: &str, record_type: u8) -> io::Result<Vec<u8>> {
+    let mut packet = rand::random::<[u8; 2]>().to_vec();
+    // Recursion desired, and one question.
+    packet.extend([1, 0, 0, 1, 0, 0, 0, 0, 0, 0]);
+    for label in name.split('.').filter(|label| !label.is_empty()) {
+        packet.push(u8::try_from(label.len()).map_err(io::Error::other)?);
+        packet.extend(label.bytes());
+    }
+    packet.extend([0, 0, record_type, 0, 1]);
+    Ok(packet)
+}
+
+/// Starts a DNS server on the loopback address that answers with this response code, and makes it the cluster's.
+#[cfg(test)]
+pub async fn serve(api: &crate::kube::testing::FakeApi, code: u8) {
+    use serde_json::json;
+    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
+    let ports = json!([{"protocol": "UDP", "port": socket.local_addr().expect("address").port()}]);
+    api.put(
+        SERVICE,
+        json!({"spec": {"clusterIP": "127.0.0.1", "ports": ports}}),
+    );
+    api.put(
+        "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns",
+        json!({"items": [{"ports": ports, "endpoints": [{"addresses": ["127.0.0.1"]}]}]}),
+    );
+    tokio::spawn(async move {
+        let mut packet = [0; 512];
+        while let Ok((length, client)) = socket.recv_from(&mut packet).await {
+            let known = packet[HEADER_BYTES..length]
+                == *b"\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\x01\0\x01";
+            (packet[2], packet[3], packet[7]) = (0x81, code, u8::from(known && code == 0));
+            let _ = socket.send_to(&packet[..length], client).await;
+        }
+    });
+}

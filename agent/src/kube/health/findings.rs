@@ -1,0 +1,298 @@
+//! The state of the cluster's components as findings. A fatal finding means that the component is down.
+
+use super::dns::{self, Resolution};
+use super::pod::{Pod, State};
+use super::workload::{self, Controller, Rollout, Workload, explain, last_lines, read_pods};
+use crate::kube::api::Api;
+use crate::paths::Paths;
+use quorate_proto::v1::{Finding, Problem, Severity};
+
+/// A pod that is not ready this many seconds after its start counts as down.
+const START_SECONDS: i64 = 120;
+/// The names of the findings about a control plane's own controllers, with their static pods.
+pub const CONTROLLERS: [(&str, &str); 2] = [
+    ("ControllerManager", "kube-controller-manager"),
+    ("Scheduler", "kube-scheduler"),
+];
+
+type Verdict = (Severity, Problem);
+
+/// DNS, kube-proxy and the add-ons.
+pub async fn of_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>, Problem> {
+    let proxy = judge(api, &Workload::kube_proxy()).await?;
+    let mut findings = vec![
+        finding("DNS", of_dns(api, paths).await?),
+        finding("KubeProxy", proxy.unwrap_or_else(|| ok("not installed"))),
+    ];
+    if let Some(addons) = workload::recorded_addons(api).await? {
+        findings.push(finding("Addons", of_addons(api, &addons).await?));
+    }
+    Ok(findings)
+}
+
+/// The controller manager and the scheduler of a control plane.
+pub async fn of_node(api: &mut Api, paths: &Paths, node: &str) -> Result<Vec<Finding>, Problem> {
+    let mut findings = Vec::new();
+    for (name, component) in CONTROLLERS {
+        findings.push(finding(
+            name,
+            of_static_pod(api, paths, component, node).await?,
+        ));
+    }
+    Ok(findings)
+}
+
+async fn of_static_pod(
+    api: &mut Api,
+    paths: &Paths,
+    component: &str,
+    node: &str,
+) -> Result<Verdict, Problem> {
+    let unready = |cause: &str| {
+        Problem::new("static-pod-not-ready", format!("{component} is not ready"))
+            .at(node)
+            .because(cause)
+            .next(format!("quorate logs {node} {component}"))
+    };
+    let manifest = format!("/etc/kubernetes/manifests/{component}.yaml");
+    let path = format!("/api/v1/namespaces/kube-system/pods/{component}-{node}");
+    let object = api.get(&path).await?;
+    let pods = read_pods(api, object.as_slice()).await?;
+    let Some(pod) = pods.first() else {
+        return Ok(match paths.at(&manifest).exists() {
+            true => (
+                Severity::Warning,
+                unready("the kubelet has not reported its pod yet"),
+            ),
+            false => (Severity::Fatal, unready(&format!("{manifest} is missing"))),
+        });
+    };
+    Ok(match &pod.state {
+        State::Failing(failure) => {
+            let lines = last_lines(api, pod, failure).await;
+            (Severity::Fatal, explain(pod, failure, &lines))
+        }
+        _ if pod.is_ready() => ok("ready"),
+        // Its first probe comes ten seconds after its start.
+        _ if is_starting(pod) => ok("starting"),
+        State::Ready | State::Unschedulable(_) | State::Creating | State::Running { .. } => (
+            Severity::Fatal,
+            unready("its container has exited, or fails its health probe"),
+        ),
+    })
+}
+
+async fn of_dns(api: &mut Api, paths: &Paths) -> Result<Verdict, Problem> {
+    let pods = judge(api, &Workload::coredns()).await?;
+    let pods = pods.filter(|(severity, _)| *severity != Severity::Ok);
+    Ok(match (dns::resolve(api, paths).await?, pods) {
+        (Resolution::Failed(_), Some((_, problem))) => {
+            (Severity::Fatal, without_network(api, problem).await?)
+        }
+        (Resolution::Failed(problem), None) => (Severity::Fatal, problem),
+        (Resolution::NotInstalled, _) => ok("not installed"),
+        (Resolution::Resolved(_) | Resolution::PodOnly(_), Some(verdict)) => verdict,
+        (Resolution::PodOnly(problem), None) => (Severity::Warning, problem),
+        (Resolution::Resolved(sentence), None) => ok(sentence),
+    })
+}
+
+/// Names the missing pod network, where that is why CoreDNS cannot be scheduled.
+async fn without_network(api: &mut Api, problem: Problem) -> Result<Problem, Problem> {
+    if !problem.cause.contains("cannot be scheduled") {
+        return Ok(problem);
+    }
+    let nodes = api
+        .get(&crate::kube::api::cached("/api/v1/nodes"))
+        .await?
+        .unwrap_or_default();
+    Ok(match lacks_network(workload::items(&nodes)) {
+        true => no_network(),
+        false => problem,
+    })
+}
+
+/// Whether no node is ready, and a kubelet says that it has no network plugin.
+pub fn lacks_network(nodes: &[serde_json::Value]) -> bool {
+    let ready = || {
+        nodes
+            .iter()
+            .map(|node| super::pod::condition(&node["status"], "Ready"))
+    };
+    ready().all(|it| it["status"] != "True")
+        && ready().any(|it| {
+            it["message"]
+                .as_str()
+                .is_some_and(|it| it.contains("NetworkReady=false"))
+        })
+}
+
+pub fn no_network() -> Problem {
+    Problem::new(
+        "pod-network-missing",
+        "the cluster has no pod network, so CoreDNS cannot run",
+    )
+    .because("no node has a CNI plugin configured")
+    .next(
+        "list a pod network's manifest under kubernetes.addons, then apply the cluster file again",
+    )
+}
+
+/// The worst of them.
+async fn of_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Problem> {
+    let mut worst = ok(format!("{0} of {0} workloads available", addons.len()));
+    for addon in addons {
+        let verdict = judge(api, addon).await?.unwrap_or_else(|| {
+            let problem = Problem::new("addon-missing", format!("{addon} does not exist"))
+                .because("it was deleted, or its manifest was rejected")
+                .next("apply its manifest with kubectl, or remove it from kubernetes.addons");
+            (Severity::Fatal, problem)
+        });
+        if verdict.0 == Severity::Fatal {
+            return Ok(verdict);
+        }
+        if verdict.0 == Severity::Warning {
+            worst = verdict;
+        }
+    }
+    Ok(worst)
+}
+
+/// `None` if the workload does not exist.
+async fn judge(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, Problem> {
+    let Some(mut rollout) = workload.rollout(api).await? else {
+        return Ok(None);
+    };
+    let (available, desired) = (rollout.available, rollout.desired);
+    if available >= desired {
+        return Ok(Some(ok(format!("{available} of {desired} pods available"))));
+    }
+    rollout.pods = workload.pods(api, &rollout).await?;
+    let severity = match is_down(workload.kind, &rollout) {
+        true => Severity::Fatal,
+        false => Severity::Warning,
+    };
+    Ok(Some((severity, rollout.problem(api, workload).await)))
+}
+
+/// A pod that is still starting, as on a node that has just joined, does not make a workload count as down. Nor does a spare replica
+/// that has no node.
+fn is_down(kind: Controller, rollout: &Rollout) -> bool {
+    let is_down = |pod: &Pod| match &pod.state {
+        State::Failing(failure) => failure.kind.is_definite() || !is_starting(pod),
+        State::Unschedulable(_) => kind == Controller::DaemonSet && !is_starting(pod),
+        State::Creating | State::Running { ready: false } => !is_starting(pod),
+        State::Ready | State::Running { ready: true } => false,
+    };
+    let none_ready = rollout.available == 0 && !rollout.pods.iter().any(Pod::is_ready);
+    none_ready || rollout.pods.iter().any(is_down)
+}
+
+fn is_starting(pod: &Pod) -> bool {
+    pod.age < START_SECONDS
+}
+
+fn ok(seen: impl Into<String>) -> Verdict {
+    (Severity::Ok, Problem::new("ok", seen))
+}
+
+fn finding(name: &str, (severity, problem): Verdict) -> Finding {
+    Finding {
+        name: name.to_owned(),
+        severity: severity as i32,
+        problem: Some(problem),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::health::samples::{ago, crashing, pod, put_workload, running, waiting};
+    use crate::kube::testing::FakeApi;
+    use jiff::Timestamp;
+    use serde_json::json;
+
+    async fn found(api: &FakeApi, name: &str) -> (Severity, String) {
+        let mut client = Api::new(&api.paths).unwrap();
+        let mut all = of_cluster(&mut client, &api.paths).await.unwrap();
+        all.extend(of_node(&mut client, &api.paths, "n1").await.unwrap());
+        let finding = all.into_iter().find(|it| it.name == name).unwrap();
+        (finding.severity(), finding.problem.unwrap().to_string())
+    }
+
+    #[tokio::test]
+    async fn dns_is_healthy_only_if_it_resolves_a_service() {
+        let api = FakeApi::start().await;
+        assert_eq!(
+            found(&api, "DNS").await,
+            (Severity::Ok, "not installed".into())
+        );
+        put_workload(&api, &Workload::coredns(), &[running(60)]);
+        dns::serve(&api, 0).await;
+        let resolved = "127.0.0.1 resolves kubernetes.default.svc.cluster.local";
+        assert_eq!(found(&api, "DNS").await, (Severity::Ok, resolved.into()));
+
+        dns::serve(&api, 3).await;
+        let (severity, text) = found(&api, "DNS").await;
+        assert!(
+            severity == Severity::Fatal && text.contains("NXDOMAIN"),
+            "{text}"
+        );
+
+        put_workload(&api, &Workload::coredns(), &[crashing(4)]);
+        let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=main&previous=false&tailLines=100&limitBytes=262144";
+        api.put(log, json!("[FATAL] plugin/loop: Loop detected"));
+        let (severity, text) = found(&api, "DNS").await;
+        assert!(
+            severity == Severity::Fatal && text.contains("plugin/loop"),
+            "{text}"
+        );
+    }
+
+    #[tokio::test]
+    async fn addons_kube_proxy_and_controllers_are_reported_when_they_are_down() {
+        let api = FakeApi::start().await;
+        let addon = Workload::system(Controller::DaemonSet, "cni");
+        let mut client = Api::new(&api.paths).unwrap();
+        workload::record_addons(&mut client, std::slice::from_ref(&addon))
+            .await
+            .unwrap();
+        let scheduler = "/api/v1/namespaces/kube-system/pods/kube-scheduler-n1";
+        for (container, expected) in [
+            (running(60), Severity::Ok),
+            (crashing(3), Severity::Fatal),
+            (waiting("ErrImagePull"), Severity::Fatal),
+        ] {
+            put_workload(&api, &addon, &[running(60), container.clone()]);
+            put_workload(
+                &api,
+                &Workload::kube_proxy(),
+                &[running(60), container.clone()],
+            );
+            api.put(scheduler, pod("kube-scheduler-n1", container));
+            for name in ["Addons", "KubeProxy", "Scheduler"] {
+                assert_eq!(found(&api, name).await.0, expected, "{name}");
+            }
+        }
+        assert!(
+            found(&api, "ControllerManager")
+                .await
+                .1
+                .contains("is missing")
+        );
+    }
+
+    #[test]
+    fn a_pod_that_starts_on_a_new_node_is_not_an_outage() {
+        for (age, expected) in [(5, false), (500, true)] {
+            let mut object = pod("new", waiting("ContainerCreating"));
+            object["metadata"]["creationTimestamp"] = json!(ago(age));
+            let rollout = Rollout {
+                available: 3,
+                pods: Vec::from_iter(Pod::read(&object, Timestamp::now())),
+                ..Rollout::default()
+            };
+            assert_eq!(is_down(Controller::DaemonSet, &rollout), expected);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The health of the pods that a cluster needs: DNS, kube-proxy, the controllers and the add-ons.
+//!
+//! - [`pod`]: the state of one pod (pure); [`workload`]: Deployments, DaemonSets and StatefulSets with their pods;
+//! - [`dns`]: queries the cluster DNS; [`findings`]: all of it as findings, for reports and checks.
+
+pub mod dns;
+pub mod findings;
+pub mod pod;
+#[cfg(test)]
+pub mod samples;
+pub mod workload;
+
+/// Log lines quoted in an error.
+pub const QUOTED_LINES: usize = 8;
+/// Longer log lines are cut. Go programs put the reason for a failure at the end of the line, so the middle is dropped.
+const QUOTED_CHARS: usize = 600;
+
+/// Log lines as the cause of a [`quorate_proto::v1::Problem`], aligned under its first line.
+pub fn quote(lines: &[String]) -> String {
+    // A usage text or a stack trace may follow the line that names the error.
+    const HEADLINES: [&str; 5] = [
+        "flag provided but",
+        "invalid value",
+        "Error:",
+        "panic:",
+        "fatal error:",
+    ];
+    let is_headline = |line: &&String| HEADLINES.iter().any(|it| line.starts_with(it));
+    let (earlier, last) = lines.split_at(lines.len().saturating_sub(QUOTED_LINES));
+    let quoted = earlier.iter().rfind(is_headline).into_iter().chain(last);
+    let shortened: Vec<String> = quoted.map(|line| shorten(line)).collect();
+    shortened.join("\n         ")
+}
+
+fn shorten(line: &str) -> String {
+    let characters: Vec<char> = line.chars().collect();
+    if characters.len() <= QUOTED_CHARS {
+        return line.to_owned();
+    }
+    let start = String::from_iter(&characters[..QUOTED_CHARS / 2]);
+    let end = String::from_iter(&characters[characters.len() - QUOTED_CHARS / 2..]);
+    format!("{start} [...] {end}")
+}
+
+/// Whether a program's last lines say that it exited because another service was unavailable or slow. A restart may cure that.
+pub fn blames_dependency(lines: &[String]) -> bool {
+    const SIGNS: [&str; 9] = [
+        "connection refused",
+        "deadline exceeded",
+        "i/o timeout",
+        "timed out",
+        "no route to host",
+        "leaderelection lost",
+        "leader election lost",
+        "PostStartHook",
+        // etcd, when it cannot reach the members that it is to join.
+        "discovery failed",
+    ];
+    // A stack trace may follow the message.
+    let messages = lines.iter().rev().filter(|line| !is_stack_trace(line));
+    messages
+        .take(3)
+        .any(|line| SIGNS.iter().any(|sign| line.contains(sign)))
+}
+
+fn is_stack_trace(line: &str) -> bool {
+    let is_call = line.ends_with(')') && line.split('(').next().is_some_and(|it| !it.contains(' '));
+    line.is_empty() || line.starts_with(' ') || line.starts_with("goroutine ") || is_call
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unavailable_dependency_differs_from_a_wrong_configuration() {
+        for (log, expected) in [
+            ("Error: unknown flag: --nope", false),
+            ("[FATAL] plugin/loop: Loop detected", false),
+            ("", false),
+            (
+                "F0101 Error creating leases: context deadline exceeded",
+                true,
+            ),
+            ("E0101 \"leaderelection lost\"", true),
+            ("dial: connection refused\na\nb\nError: bad policy", false),
+            (
+                "panic: dial: i/o timeout\n\ngoroutine 1 [running]:\nmain.run(0x1, 0x2)\n /a.go:1\nmain.main()\n /a.go:2",
+                true,
+            ),
+        ] {
+            let lines: Vec<String> = log.lines().map(str::to_owned).collect();
+            assert_eq!(blames_dependency(&lines), expected, "{log}");
+        }
+    }
+
+    #[test]
+    fn a_long_line_keeps_its_end() {
+        let quoted = quote(&[format!("{}: no such file", "é".repeat(5_000))]);
+        assert!(quoted.ends_with(": no such file") && quoted.chars().count() < 700);
+    }
+
+    #[test]
+    fn a_usage_text_does_not_hide_the_error() {
+        let mut lines = vec!["flag provided but not defined: -nope".to_owned()];
+        lines.resize(30, "  etcd [flags]".to_owned());
+        assert!(quote(&lines).starts_with("flag provided but not defined: -nope\n"));
+    }
+}

@@ -1,0 +1,367 @@
+//! Deployments, DaemonSets and StatefulSets: how far they have rolled out, and why their pods do not run.
+
+use super::pod::{Failure, Kind, Pod, State, failure_in_events};
+use super::quote;
+use crate::host::logs::redact;
+use crate::kube::api::{Api, cached, escaped};
+use jiff::Timestamp;
+use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
+use quorate_proto::v1::Problem;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::fmt;
+use std::time::Duration;
+
+const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
+/// The ConfigMap that lists the add-ons' workloads, so that every control plane can report on them.
+const ADDONS: &str = "quorate-addons";
+/// Events are read for this many pods of a workload. More pods than that fail for the same reason.
+const PODS_EXPLAINED: usize = 3;
+/// A log comes from the pod's kubelet, which may be unreachable.
+const LOG_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Controller {
+    Deployment,
+    DaemonSet,
+    StatefulSet,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Workload {
+    pub kind: Controller,
+    pub namespace: String,
+    pub name: String,
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} {}/{}", self.kind, self.namespace, self.name)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rollout {
+    pub desired: u64,
+    pub available: u64,
+    /// Whether every pod that the controller replaces by itself has the newest template.
+    pub updated: bool,
+    /// The controller's reason for not creating pods, such as a quota or a missing service account.
+    pub message: String,
+    pub pods: Vec<Pod>,
+    pub selector: String,
+}
+
+impl Workload {
+    pub fn system(kind: Controller, name: &str) -> Self {
+        Workload {
+            kind,
+            namespace: "kube-system".to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    pub fn coredns() -> Self {
+        Workload::system(Controller::Deployment, "coredns")
+    }
+
+    pub fn kube_proxy() -> Self {
+        Workload::system(Controller::DaemonSet, "kube-proxy")
+    }
+
+    /// The workload that an object of a manifest defines, if it is one.
+    pub fn defined_by(object: &Value) -> Option<Self> {
+        // Custom resources of other API groups reuse these kinds.
+        if object["apiVersion"]
+            .as_str()
+            .is_some_and(|it| !it.starts_with("apps/"))
+        {
+            return None;
+        }
+        let namespace = object["metadata"]["namespace"]
+            .as_str()
+            .filter(|it| !it.is_empty());
+        Some(Workload {
+            kind: Controller::deserialize(&object["kind"]).ok()?,
+            namespace: namespace.unwrap_or("default").to_owned(),
+            name: object["metadata"]["name"].as_str()?.to_owned(),
+        })
+    }
+
+    pub fn path(&self) -> String {
+        let resource = format!("{:?}s", self.kind).to_lowercase();
+        let (namespace, name) = (escaped(&self.namespace), escaped(&self.name));
+        format!("/apis/apps/v1/namespaces/{namespace}/{resource}/{name}")
+    }
+
+    /// Without its pods. `None` if the workload does not exist.
+    pub async fn rollout(&self, api: &mut Api) -> Result<Option<Rollout>, Problem> {
+        let object = api.get(&self.path()).await?;
+        Ok(object.map(|object| Rollout::read(self.kind, &object)))
+    }
+
+    pub async fn pods(&self, api: &mut Api, rollout: &Rollout) -> Result<Vec<Pod>, Problem> {
+        let (namespace, selector) = (escaped(&self.namespace), escaped(&rollout.selector));
+        let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
+        let list = api.get(&cached(&path)).await?.unwrap_or_default();
+        read_pods(api, items(&list)).await
+    }
+}
+
+impl Rollout {
+    fn read(kind: Controller, object: &Value) -> Self {
+        let (spec, status) = (&object["spec"], &object["status"]);
+        let count = |field: &str| status[field].as_u64().unwrap_or(0);
+        let replicas = spec["replicas"].as_u64().unwrap_or(1);
+        let (desired, available, updated) = match kind {
+            Controller::DaemonSet => (
+                count("desiredNumberScheduled"),
+                count("numberAvailable"),
+                count("updatedNumberScheduled"),
+            ),
+            Controller::Deployment | Controller::StatefulSet => (
+                replicas,
+                count("availableReplicas"),
+                count("updatedReplicas"),
+            ),
+        };
+        let strategy = &spec["updateStrategy"];
+        let held_back = strategy["rollingUpdate"]["partition"].as_u64().unwrap_or(0);
+        let manual = strategy["type"] == "OnDelete" || spec["paused"] == true;
+        let old_pods_remain = kind == Controller::Deployment && count("replicas") > updated;
+        let generation = object["metadata"]["generation"].as_u64().unwrap_or(0);
+        let message = super::pod::condition(status, "ReplicaFailure")["message"].as_str();
+        Rollout {
+            desired,
+            available,
+            updated: count("observedGeneration") >= generation
+                && (manual || (updated + held_back >= desired && !old_pods_remain)),
+            message: message.unwrap_or_default().to_owned(),
+            pods: Vec::new(),
+            selector: selector(&spec["selector"]),
+        }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        let is_settled = |pod: &Pod| pod.state == State::Ready;
+        self.updated && self.available >= self.desired && self.pods.iter().all(is_settled)
+    }
+
+    /// Why the workload is not complete. A failing pod comes before one that is only slow.
+    pub async fn problem(&self, api: &mut Api, workload: &Workload) -> Problem {
+        let failing = self.pods.iter().find_map(|pod| Some((pod, pod.failure()?)));
+        if let Some((pod, failure)) = failing {
+            return explain(pod, failure, &last_lines(api, pod, failure).await);
+        }
+        let unready = self.pods.iter().find_map(|pod| match &pod.state {
+            State::Unschedulable(reason) => {
+                Some(format!("pod {} cannot be scheduled: {reason}", pod.name))
+            }
+            State::Creating => Some(format!(
+                "the containers of pod {} are being created",
+                pod.name
+            )),
+            State::Running { ready: false } => {
+                Some(format!("pod {} on {} is not ready", pod.name, pod.node))
+            }
+            State::Running { ready: true } | State::Ready | State::Failing(_) => None,
+        });
+        let cause = match (unready, self.message.as_str()) {
+            (Some(cause), _) => cause,
+            (None, "") => {
+                "its controller has not created or replaced all of its pods yet".to_owned()
+            }
+            (None, message) => message.to_owned(),
+        };
+        let (available, desired) = (self.available, self.desired);
+        let Workload {
+            kind,
+            namespace,
+            name,
+        } = workload;
+        Problem::new(
+            "rollout-incomplete",
+            format!("{workload} has {available} of {desired} pods available"),
+        )
+        .because(cause)
+        .next(format!("kubectl -n {namespace} describe {kind:?} {name}"))
+    }
+}
+
+fn selector(selector: &Value) -> String {
+    let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let labels = selector["matchLabels"].as_object().into_iter().flatten();
+    let labels = labels.map(|(key, value)| format!("{key}={}", word(value)));
+    let expressions = selector["matchExpressions"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let expressions = expressions.map(|it| {
+        let values: Vec<String> = it["values"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(word)
+            .collect();
+        let (key, values) = (word(&it["key"]), values.join(","));
+        match it["operator"].as_str() {
+            Some("In") => format!("{key} in ({values})"),
+            Some("NotIn") => format!("{key} notin ({values})"),
+            Some("DoesNotExist") => format!("!{key}"),
+            _ => key,
+        }
+    });
+    labels.chain(expressions).collect::<Vec<_>>().join(",")
+}
+
+pub fn items(list: &Value) -> &[Value] {
+    list["items"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Reads pod objects, and looks up in their events why containers are not being created.
+pub async fn read_pods(api: &mut Api, objects: &[Value]) -> Result<Vec<Pod>, Problem> {
+    let now = Timestamp::now();
+    let mut pods: Vec<Pod> = objects.iter().filter_map(|it| Pod::read(it, now)).collect();
+    let mut explained = 0;
+    for pod in &mut pods {
+        if pod.state != State::Creating || explained == PODS_EXPLAINED {
+            continue;
+        }
+        explained += 1;
+        let (namespace, uid) = (&pod.namespace, &pod.uid);
+        let path = format!(
+            "/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}"
+        );
+        if let Some(failure) = api.get(&path).await?.as_ref().and_then(failure_in_events) {
+            pod.state = State::Failing(failure);
+        }
+    }
+    Ok(pods)
+}
+
+/// The last lines of a crashed container. Empty for other failures, and if the log cannot be read.
+pub async fn last_lines(api: &mut Api, pod: &Pod, failure: &Failure) -> Vec<String> {
+    let Kind::Crash {
+        container,
+        restarted,
+    } = &failure.kind
+    else {
+        return Vec::new();
+    };
+    let path = format!(
+        "{}/log?container={container}&previous={restarted}&tailLines=100&limitBytes=262144",
+        pod.path()
+    );
+    let text = api.text(&path, LOG_TIMEOUT).await.unwrap_or_default();
+    let printable = |line: &str| line.replace(char::is_control, " ");
+    redact(&text).lines().map(printable).collect()
+}
+
+pub fn explain(pod: &Pod, failure: &Failure, lines: &[String]) -> Problem {
+    let name = format!("pod {}/{}", pod.namespace, pod.name);
+    let (code, what) = match &failure.kind {
+        Kind::Crash { container, .. } => (
+            CRASH_LOOP,
+            format!("container {container} of {name} is in a crash loop"),
+        ),
+        Kind::Image => (
+            POD_CANNOT_START,
+            format!("the image of {name} cannot be pulled"),
+        ),
+        Kind::Create => (
+            POD_CANNOT_START,
+            format!("a container of {name} cannot be created"),
+        ),
+        Kind::Mount => (
+            POD_CANNOT_START,
+            format!("a volume of {name} cannot be mounted"),
+        ),
+        Kind::Sandbox => (
+            POD_CANNOT_START,
+            format!("the sandbox of {name} cannot be created"),
+        ),
+    };
+    let next = match failure.kind {
+        Kind::Image => {
+            "correct the image name, or add the image with `quorate artifacts add`, then apply the cluster file again"
+        }
+        Kind::Crash { .. } | Kind::Create | Kind::Mount | Kind::Sandbox => {
+            "correct the cause, then apply the cluster file again"
+        }
+    };
+    let lines = [lines, &[redact(&failure.message)]].concat();
+    Problem::new(code, what)
+        .at(&pod.node)
+        .because(quote(&lines))
+        .next(next)
+}
+
+/// Records in the cluster which workloads the add-ons have.
+pub async fn record_addons(api: &mut Api, workloads: &[Workload]) -> Result<(), Problem> {
+    let path = format!("{CONFIG_MAPS}/{ADDONS}");
+    let object =
+        json!({"metadata": {"name": ADDONS}, "data": {"workloads": json!(workloads).to_string()}});
+    let written = match api.get(&path).await? {
+        Some(_) => api.merge(&path, &object).await?,
+        None => api.create(CONFIG_MAPS, &object).await?,
+    };
+    let conflict = || Problem::new("api-refused", "the ConfigMap was changed meanwhile").at(&path);
+    written.map(drop).ok_or_else(conflict)
+}
+
+/// `None` if no add-ons have been applied, or an older agent has applied them.
+pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Workload>>, Problem> {
+    let object = api.get(&format!("{CONFIG_MAPS}/{ADDONS}")).await?;
+    Ok(object.and_then(|it| serde_json::from_str(it["data"]["workloads"].as_str()?).ok()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollout_is_complete_when_the_controller_has_nothing_left_to_do() {
+        use Controller::{DaemonSet, Deployment, StatefulSet};
+        let old_pods =
+            json!({"desiredNumberScheduled": 3, "numberAvailable": 3, "updatedNumberScheduled": 1});
+        let three = |replicas, updated| json!({"replicas": replicas, "availableReplicas": 3, "updatedReplicas": updated});
+        for (kind, spec, status, expected) in [
+            (DaemonSet, json!({}), old_pods.clone(), false),
+            (
+                DaemonSet,
+                json!({"updateStrategy": {"type": "OnDelete"}}),
+                old_pods,
+                true,
+            ),
+            (Deployment, json!({"replicas": 3}), three(3, 3), true),
+            (Deployment, json!({"replicas": 3}), three(4, 3), false),
+            (Deployment, json!({"replicas": 4}), three(4, 4), false),
+            (StatefulSet, json!({"replicas": 3}), three(3, 1), false),
+            (
+                StatefulSet,
+                json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}}),
+                three(3, 1),
+                true,
+            ),
+        ] {
+            let object = json!({"spec": spec, "status": status});
+            assert_eq!(
+                Rollout::read(kind, &object).is_complete(),
+                expected,
+                "{object}"
+            );
+        }
+        let unobserved = json!({"metadata": {"generation": 1}, "status": {}});
+        assert!(!Rollout::read(DaemonSet, &unobserved).is_complete());
+    }
+
+    #[test]
+    fn selectors_become_queries() {
+        let expressions = json!([
+            {"key": "b", "operator": "In", "values": ["x", "y"]},
+            {"key": "c", "operator": "DoesNotExist"},
+        ]);
+        let both = json!({"matchLabels": {"a": "1"}, "matchExpressions": expressions});
+        assert_eq!(selector(&both), "a=1,b in (x,y),!c");
+    }
+}

@@ -1,0 +1,146 @@
+//! The health of DNS, kube-proxy, the add-ons and this node's controllers. It takes a dozen API calls and a DNS query, so it is read in
+//! the background, and a report carries the last result.
+
+use crate::kube::api::Api;
+use crate::kube::health::findings;
+use crate::kube::kubeconfig::Kubeconfig;
+use crate::paths::Paths;
+use quorate_proto::v1::{Finding, KubeView, Marks, Problem, Severity};
+use std::time::{Duration, Instant};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+const INTERVAL_WHILE_HEALTHY: Duration = Duration::from_secs(9);
+const INTERVAL_WHILE_UNHEALTHY: Duration = Duration::from_secs(2);
+/// How long a report waits for a reading that has just been started because the add-ons were applied.
+const WAIT_AFTER_APPLY: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, Default)]
+struct Reading {
+    own: Vec<Finding>,
+    cluster: Vec<Finding>,
+}
+
+#[derive(Default)]
+pub struct Components {
+    last: Reading,
+    task: Option<AbortOnDropHandle<Reading>>,
+    started: Option<Instant>,
+    /// The completion marker of the add-ons when the last reading was started.
+    manifests: String,
+}
+
+impl Components {
+    /// Fills in the components on a control plane that has joined and whose API server is ready.
+    pub async fn fill(&mut self, paths: &Paths, marks: &Marks, view: Option<&mut KubeView>) {
+        let Some(view) = view.filter(|it| it.api_ready && !marks.finished.is_empty()) else {
+            *self = Components::default();
+            return;
+        };
+        // The status right after `apply` must not show the state from before it.
+        let applied = self.started.is_some() && self.manifests != marks.manifests;
+        if applied {
+            self.start(paths, marks);
+        }
+        if let Some(task) = self.task.as_mut().filter(|it| applied || it.is_finished())
+            && let Ok(reading) = timeout(WAIT_AFTER_APPLY, task).await
+        {
+            (self.last, self.task) = (reading.unwrap_or_default(), None);
+        }
+        if self.task.is_none()
+            && self
+                .started
+                .is_none_or(|it| it.elapsed() >= self.interval())
+        {
+            self.start(paths, marks);
+        }
+        view.own_components.clone_from(&self.last.own);
+        view.cluster_components.clone_from(&self.last.cluster);
+    }
+
+    fn interval(&self) -> Duration {
+        let mut findings = self.last.own.iter().chain(&self.last.cluster);
+        match findings.all(|it| it.severity() == Severity::Ok) {
+            true => INTERVAL_WHILE_HEALTHY,
+            false => INTERVAL_WHILE_UNHEALTHY,
+        }
+    }
+
+    fn start(&mut self, paths: &Paths, marks: &Marks) {
+        let paths = paths.clone();
+        self.task = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            let late = |_| {
+                Err(Problem::new(
+                    "no-answer",
+                    "the API server did not answer in time",
+                ))
+            };
+            let reading = timeout(READ_TIMEOUT, read(&paths)).await;
+            reading.unwrap_or_else(late).unwrap_or_else(unknown)
+        })));
+        self.started = Some(Instant::now());
+        self.manifests.clone_from(&marks.manifests);
+    }
+}
+
+async fn read(paths: &Paths) -> Result<Reading, Problem> {
+    let mut api = Api::new(paths)?;
+    Ok(Reading {
+        own: findings::of_node(&mut api, paths, &node_name(paths)?).await?,
+        cluster: findings::of_cluster(&mut api, paths).await?,
+    })
+}
+
+/// The name in the kubelet's client certificate.
+fn node_name(paths: &Paths) -> Result<String, Problem> {
+    let kubelet = Kubeconfig::read(&paths.kubernetes().join("kubelet.conf"))?;
+    let certificates = quorate_pki::inspect_pem(&kubelet.certificate_pem).unwrap_or_default();
+    let name = certificates
+        .first()
+        .and_then(|it| it.common_name.strip_prefix("system:node:"));
+    name.map(str::to_owned)
+        .ok_or_else(|| Problem::new("kubeconfig", "the kubelet's certificate names no node"))
+}
+
+fn unknown(cause: Problem) -> Reading {
+    let problem = Problem::new(
+        "components-unknown",
+        "the state of DNS, kube-proxy, the controllers and the add-ons is unknown",
+    )
+    .because(cause.what)
+    .next("check the API server of this node");
+    Reading {
+        own: vec![Finding {
+            name: "Components".to_owned(),
+            severity: Severity::Warning as i32,
+            problem: Some(problem),
+        }],
+        cluster: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+
+    #[tokio::test]
+    async fn a_failed_reading_is_reported_and_a_node_that_has_not_joined_reports_nothing() {
+        let api = FakeApi::start().await;
+        let mut view = KubeView {
+            api_ready: true,
+            ..KubeView::default()
+        };
+        let (mut components, mut marks) = (Components::default(), Marks::default());
+        components.fill(&api.paths, &marks, Some(&mut view)).await;
+        assert!(components.task.is_none());
+
+        marks.finished = "joined".to_owned();
+        components.fill(&api.paths, &marks, Some(&mut view)).await;
+        assert_eq!(view.own_components, [], "a report does not wait");
+        marks.manifests = "applied".to_owned();
+        components.fill(&api.paths, &marks, Some(&mut view)).await;
+        assert_eq!(view.own_components[0].severity(), Severity::Warning);
+    }
+}

@@ -1,0 +1,96 @@
+//! The name servers that CoreDNS will forward to. It takes them from the file that the kubelet gives to pods.
+
+use crate::orders::install::documents::Documents;
+use crate::orders::preflight::finding::{ok, warning};
+use crate::paths::Paths;
+use quorate_proto::v1::{ClusterConfig, Finding, Problem};
+use serde_json::Value;
+use std::net::IpAddr;
+
+const NAME: &str = "Resolver";
+
+/// `resolved`: systemd-resolved is active. kubeadm then points the kubelet at the file with the upstream servers, not at the stub.
+pub fn check(paths: &Paths, cluster: &ClusterConfig, resolved: bool) -> Option<Finding> {
+    let documents = Documents::of(cluster).ok()?;
+    if documents.field("ClusterConfiguration", &["dns", "disabled"]) == Some(&Value::Bool(true)) {
+        return None;
+    }
+    let chosen = documents.field("KubeletConfiguration", &["resolvConf"]);
+    let file = match chosen.and_then(Value::as_str) {
+        Some("") => return None,
+        Some(file) => file,
+        None if resolved => "/run/systemd/resolve/resolv.conf",
+        None => "/etc/resolv.conf",
+    };
+    let text = std::fs::read_to_string(paths.at(file)).unwrap_or_default();
+    Some(judge(file, &text))
+}
+
+fn judge(file: &str, text: &str) -> Finding {
+    let servers = text.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        (words.next()? == "nameserver").then(|| words.next())?
+    });
+    let servers: Vec<&str> = servers.collect();
+    let is_loopback = |server: &&&str| {
+        let address = server.parse::<IpAddr>().map(|it| it.to_canonical());
+        address.is_ok_and(|it| it.is_loopback() || it.is_unspecified())
+    };
+    let problem = match servers.iter().find(is_loopback) {
+        Some(server) => Problem::new("resolver-loopback", format!("the name server {server} is a loopback address"))
+            .because("inside its pod that address is CoreDNS itself, so it detects a forwarding loop and exits"),
+        None if servers.is_empty() => Problem::new("resolver-missing", "no name server is configured")
+            .because("CoreDNS exits when it has no server to forward to"),
+        None => return ok(NAME, servers.join(", ")),
+    };
+    let next = "list the upstream name servers in that file, or set resolvConf in a KubeletConfiguration to a file that does";
+    warning(NAME, problem.at(file).next(next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::files;
+    use quorate_proto::v1::Severity::{Ok as Good, Warning};
+
+    #[test]
+    fn only_the_file_that_pods_get_is_judged() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        let write = |file: &str, text: &str| {
+            files::write_atomic(&paths.at(file), text.as_bytes(), 0o644).unwrap()
+        };
+        let upstream = "/run/systemd/resolve/resolv.conf";
+        write(upstream, "nameserver 192.0.2.1\n");
+        let own_file = format!("{{kind: KubeletConfiguration, resolvConf: {upstream}}}");
+        let no_dns = "{kind: ClusterConfiguration, dns: {disabled: true}}";
+        for (text, resolved, document, expected) in [
+            ("nameserver 127.0.0.1", false, "", Some(Warning)),
+            (
+                "nameserver 192.0.2.1\nnameserver\t::1",
+                false,
+                "",
+                Some(Warning),
+            ),
+            ("search example.org", false, "", Some(Warning)),
+            (
+                "# nameserver 127.0.0.1\nnameserver 192.0.2.1",
+                false,
+                "",
+                Some(Good),
+            ),
+            ("nameserver 127.0.0.53", true, "", Some(Good)),
+            ("nameserver 127.0.0.53", false, "", Some(Warning)),
+            ("nameserver 127.0.0.1", false, &own_file, Some(Good)),
+            ("nameserver 127.0.0.1", false, no_dns, None),
+        ] {
+            write("/etc/resolv.conf", text);
+            let cluster = ClusterConfig {
+                kubeadm_documents: vec![document.to_owned()],
+                ..ClusterConfig::default()
+            };
+            let found = check(&paths, &cluster, resolved).map(|it| it.severity());
+            assert_eq!(found, expected, "{text} {document}");
+        }
+    }
+}
