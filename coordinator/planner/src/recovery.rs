@@ -11,6 +11,7 @@
 use crate::facts::{Facts, MemberList, Observed};
 use crate::intent::{Intent, NodeName};
 use crate::membership::{held_back, underway};
+use crate::silence::AWAY_AFTER_MS;
 use crate::step::{Membership, MembershipStep, SideStep, StepKind};
 use crate::time::Time;
 use crate::waiting::WaitingOn;
@@ -29,12 +30,24 @@ pub struct Recovery {
     pub snapshot: Option<String>,
     /// Machines that do not come back, on the operator's word.
     pub gone: BTreeSet<NodeName>,
+    /// Machines that the operator named as lost, but whose agents still seemed to answer. They count as gone once they fall silent.
+    #[serde(default)]
+    pub expendable: BTreeSet<NodeName>,
     /// Members whose etcd was stopped for it.
     #[serde(default)]
     pub stopped: BTreeSet<NodeName>,
     /// The cluster of one was made.
     #[serde(default)]
     pub made: bool,
+}
+
+impl Recovery {
+    /// The expendable machines that have fallen silent and are not yet recorded as gone.
+    pub fn newly_gone(&self, facts: &Facts, now: Time) -> Vec<NodeName> {
+        let silent = |name: &&NodeName| facts.node(name).is_silent(AWAY_AFTER_MS, now);
+        let pending = self.expendable.difference(&self.gone);
+        pending.filter(silent).cloned().collect()
+    }
 }
 
 /// One round of a recovery.

@@ -9,6 +9,7 @@ fn recovery() -> Recovery {
         node: name("n1"),
         snapshot: None,
         gone: [name("n3")].into(),
+        expendable: BTreeSet::new(),
         stopped: BTreeSet::new(),
         made: false,
     }

@@ -210,6 +210,7 @@ fn recovery() -> Recovery {
         node: NodeName("n1".to_owned()),
         snapshot: None,
         gone: BTreeSet::new(),
+        expendable: BTreeSet::new(),
         stopped: BTreeSet::new(),
         made: false,
     }

@@ -41,7 +41,7 @@ impl ClusterLoop {
         if view.record.recovery.is_some() {
             return match round.recovered {
                 true => self.recovered(view).await,
-                false => Ok(false),
+                false => self.note_gone(view).await,
             };
         }
         if view.record.leaving.is_some() && round.departure.complete {

@@ -165,6 +165,7 @@ fn consider(shared: &Shared, request: &RecoveryRequest) -> Result<Considered, Pr
         node: NodeName(source.name.clone()),
         snapshot: snapshot.as_ref().map(|it| it.id.clone()),
         gone: gone(&facts, &without),
+        expendable: &without - &gone(&facts, &without),
         stopped: BTreeSet::new(),
         made: false,
     });
@@ -216,11 +217,13 @@ fn resumed(
     if !recovery.made && (!named || !same || given_up) {
         return None;
     }
-    let mut more = gone(facts, without);
-    more.remove(&recovery.node);
-    more.retain(|it| record.spec.node(&it.0).is_some());
+    let mut named = without.clone();
+    named.remove(&recovery.node);
+    named.retain(|it| record.spec.node(&it.0).is_some());
+    let gone = &recovery.gone | &gone(facts, &named);
     Some(Recovery {
-        gone: recovery.gone.union(&more).cloned().collect(),
+        expendable: &recovery.expendable | &(&named - &gone),
+        gone,
         ..recovery
     })
 }

@@ -314,6 +314,24 @@ async fn a_worse_copy_is_refused() {
     whole(&world, &engine, &["n4", "n5"], "n5");
 }
 
+/// Its last report said that etcd does not run, and its session has not ended yet.
+#[tokio::test(start_paused = true)]
+async fn a_machine_named_as_lost_is_not_waited_for_once_it_falls_silent() {
+    let (world, _store, engine) = formed(&THREE).await;
+    if let Some(node) = world.state().nodes.get_mut("n2") {
+        node.etcd_started = false;
+        node.dies_at = Some("stop-serving");
+    }
+    power_off(&world, &["n3"]).await;
+    let wish = request("", &["n2", "n3"]);
+    let plan = engine.plan_recovery(WHO, wish.clone()).await.expect("plan");
+    assert_eq!(plan.rejoin, ["n2"], "{plan:?}");
+    let begun = engine.recover(WHO, wish).await.expect("begun");
+    done(&engine, &begun.operation).await;
+    whole(&world, &engine, &["n1"], "n1");
+    assert_eq!(world.state().revoked, ["n2", "n3"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_join_that_went_down_with_the_quorum_is_given_up() {
     let two = ["n1", "n2"];

@@ -9,6 +9,29 @@ use quorate_planner::recovery::Recovery;
 use quorate_proto::v1::Problem;
 
 impl ClusterLoop {
+    /// A session outlasts its machine by some seconds, so a machine that the operator named as lost may turn out to be gone only after
+    /// the recovery has begun. Returns whether the record changed.
+    pub(in crate::engine) async fn note_gone(&mut self, view: &View) -> Result<bool, Problem> {
+        let Some(mut recovery) = view.record.recovery.clone() else {
+            return Ok(false);
+        };
+        let gone = recovery.newly_gone(&view.facts, view.now);
+        if gone.is_empty() {
+            return Ok(false);
+        }
+        recovery.gone.extend(gone.iter().cloned());
+        let record = ClusterRecord {
+            recovery: Some(recovery),
+            ..ClusterRecord::clone(&view.record)
+        };
+        self.write(view, &record, "recovery-node-gone").await?;
+        for node in gone {
+            let line = "was named with --without and no longer answers: it is taken out of the cluster and must never run again as it was";
+            self.say(view, &node.0, line);
+        }
+        Ok(true)
+    }
+
     /// The cluster of one is seen to serve. Each part may be done again: a crash in between leaves the word in the record.
     pub(in crate::engine) async fn recovered(&mut self, view: &View) -> Result<bool, Problem> {
         let Some(recovery) = view.record.recovery.clone() else {
