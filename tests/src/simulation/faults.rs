@@ -354,7 +354,7 @@ fn is_voter(state: &State, name: &str) -> bool {
     let Some(machine) = state.machines.get(name) else {
         return false;
     };
-    let url = machine.peer_url();
+    let url = machine.peer_url.clone();
     let listed = |cluster: &super::etcd::Cluster| {
         let mut voters = cluster.voters();
         voters.any(|voter| voter.peer_url == url)

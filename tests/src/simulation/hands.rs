@@ -68,6 +68,21 @@ pub async fn come_back(world: &Arc<World>, wish: &Wish) {
     }
 }
 
+/// Starts the etcd that a refusal says to restart, if a recovery has stopped it for good.
+pub fn restart_as_advised(world: &World, advice: &str) {
+    let stopped = {
+        let state = world.lock();
+        let named = |name: &str| advice.starts_with(&format!("on {name}: systemctl restart etcd"));
+        let mut machines = state.machines.values();
+        let machine = machines.find(|it| it.alive && it.disabled && named(&it.name));
+        machine.map(|it| it.name.clone())
+    };
+    if let Some(name) = stopped {
+        world.say(&format!("etcd is restarted by hand on {name}"));
+        world.start_etcd(&name);
+    }
+}
+
 pub fn is_shut_out(world: &World, name: &str) -> bool {
     let at = *world.in_charge.borrow();
     let state = world.lock();

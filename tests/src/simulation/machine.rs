@@ -27,7 +27,7 @@ pub struct Data {
 #[derive(Default)]
 pub struct Machine {
     pub name: String,
-    pub address: String,
+    pub peer_url: String,
 
     /// Gone for good: no power, no fault and no mending brings it back.
     pub gone: bool,
@@ -90,13 +90,9 @@ impl Machine {
     pub fn new(name: &str, address: &str) -> Self {
         Machine {
             name: name.to_owned(),
-            address: address.to_owned(),
+            peer_url: format!("https://{address}:2380"),
             ..Machine::default()
         }
-    }
-
-    pub fn peer_url(&self) -> String {
-        format!("https://{}:2380", self.address)
     }
 
     /// The name of its identity, as the coordinator knows it.

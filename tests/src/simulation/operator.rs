@@ -2,7 +2,7 @@
 
 use super::coordinator::Desk;
 use super::faults;
-use super::hands::{come_back, is_shut_out, prepare};
+use super::hands::{come_back, is_shut_out, prepare, restart_as_advised};
 use super::storage;
 use super::wish::{
     BALANCER, BALANCER_ADDRESS, Leaver, Wish, address_of, name_of, peer_url_of, unmet,
@@ -81,7 +81,16 @@ impl Wish {
                 match engine.recover(WHO, request).await {
                     // They have left with an operation whose answer was lost.
                     Err(problem) if problem.code == "not-found-node" => {
-                        return under_way(engine).await;
+                        return match under_way(engine).await? {
+                            Some(operation) => Ok(Asked::Operation(operation)),
+                            // A restore may have ended the operation before the other survivors joined again.
+                            None => take_out(engine, world, gone).await,
+                        };
+                    }
+                    // The old coordinator had stopped a survivor for a recovery that the restored one has forgotten.
+                    Err(problem) if problem.code == "refused-better-copy" => {
+                        restart_as_advised(world, &problem.next);
+                        return Err(problem);
                     }
                     // The old coordinator has come to its end after the backup.
                     Err(problem) if problem.code == "refused-quorum" && world.are_out(gone) => {
@@ -137,11 +146,11 @@ impl Wish {
 }
 
 /// What is left of an operation whose answer was lost.
-async fn under_way(engine: &Engine) -> Result<Asked, Problem> {
+async fn under_way(engine: &Engine) -> Result<Option<String>, Problem> {
     let request = ListOperationsRequest::default();
     let listed = engine.list_operations(WHO, request).await?.operations;
     let running = listed.into_iter().find(|it| it.state == "running");
-    Ok(running.map_or(Asked::NothingToDo, |it| Asked::Operation(it.id)))
+    Ok(running.map(|it| it.id))
 }
 
 fn removal_of(node: usize) -> String {
@@ -287,11 +296,14 @@ async fn meet(world: &Arc<World>, desk: &Arc<Desk>, wish: &Wish) {
                 world.say(&format!("operation {id} is acknowledged"));
                 world.lock().checks.acknowledged(&id);
                 amid(world, desk, wish);
+                let asked_at = *world.in_charge.borrow();
                 let how = ended(world, desk, wish, &id).await;
                 world.say(&format!("operation {id}: {how}"));
                 world.lock().checks.operation_ended(&id, &how);
                 if how == "done" {
-                    if *wish == (Wish::Power { on: false }) {
+                    // A coordinator that was restored since has the operation's record, but has forgotten the stop.
+                    let remembered = *world.in_charge.borrow() == asked_at;
+                    if *wish == (Wish::Power { on: false }) && remembered {
                         world.lock().checks.stands(true);
                     }
                     return;

@@ -41,7 +41,7 @@ impl State {
         let Some(options) = machine.options.clone() else {
             return;
         };
-        let (url, side) = (machine.peer_url(), machine.side);
+        let (url, side) = (machine.peer_url.clone(), machine.side);
         let started = match machine.data {
             Some(data) => Ok(data),
             None if options.new => Ok(self.found(name, url, now)),

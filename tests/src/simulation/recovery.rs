@@ -3,7 +3,7 @@
 use super::etcd::{Cluster, Member};
 use super::machine::{Data, Machine};
 use super::orders::{Died, Step, Worker};
-use super::units::{halt, run, serves};
+use super::units::{halt, serves};
 use super::world::State;
 use quorate_proto::v1::{Problem, RecoverMember};
 
@@ -36,7 +36,7 @@ pub async fn make(worker: &Worker, it: &RecoverMember) -> Step<()> {
         })?;
         worker.take(1, 20).await?;
     }
-    run(worker)?;
+    worker.world.start_etcd(&worker.name);
     if let Err(problem) = serves(worker).await? {
         return Ok(Err(problem));
     }
@@ -52,7 +52,7 @@ fn put_back(worker: &Worker, snapshot: &str) -> Result<bool, Died> {
     if !machine.snapshots.iter().any(|it| it.id == snapshot) {
         return Ok(false);
     }
-    let peer_url = machine.peer_url();
+    let peer_url = machine.peer_url.clone();
     state.made_anew(&worker.name, snapshot);
     let (cluster, data) = state.new_cluster(&worker.name, peer_url, now);
     state.clusters = vec![cluster];

@@ -2,7 +2,6 @@
 
 use super::machine::{Data, Options};
 use super::orders::{Died, Step, Worker, require};
-use super::world::EXCUSE_MS;
 use quorate_agent::orders::etcd::data::{self, Decision};
 use quorate_agent::orders::etcd::environment::{Identity, Start};
 use quorate_proto::v1::*;
@@ -137,22 +136,6 @@ pub fn halt(worker: &Worker) -> Result<(), Died> {
     Ok(())
 }
 
-/// Enabled again too. A member that has nobody to talk to yet is not waited for.
-pub fn run(worker: &Worker) -> Result<(), Died> {
-    let now = worker.world.now_ms();
-    worker.machine(|m| {
-        m.disabled = false;
-        m.stopped = false;
-        m.restarts = 0;
-        m.excused_until = now + EXCUSE_MS;
-        if m.process.is_none() {
-            m.next_start = now;
-        }
-    })?;
-    worker.world.refresh();
-    Ok(())
-}
-
 /// With its cluster: the load balancer first, the mark last. What is disabled is not started by a boot either.
 pub async fn stand_still(worker: &Worker, order: &Order, cluster: &ClusterConfig) -> Step<()> {
     let member = order.node.as_ref().is_some_and(|it| it.member);
@@ -179,7 +162,7 @@ pub async fn run_again(worker: &Worker, order: &Order, cluster: &ClusterConfig) 
             return Ok(Err(problem));
         }
         worker.take(10, 100).await?;
-        run(worker)?;
+        worker.world.start_etcd(&worker.name);
     }
     worker.take(10, 1_000).await?;
     balances(worker, true)?;

@@ -241,6 +241,21 @@ impl World {
         self.refresh();
     }
 
+    /// Enables and starts the unit. A member that has no peer to talk to yet is not waited for.
+    pub fn start_etcd(&self, name: &str) {
+        let now = self.now_ms();
+        if let Some(machine) = self.lock().machines.get_mut(name) {
+            machine.disabled = false;
+            machine.stopped = false;
+            machine.restarts = 0;
+            machine.excused_until = now + EXCUSE_MS;
+            if machine.process.is_none() {
+                machine.next_start = now;
+            }
+        }
+        self.refresh();
+    }
+
     /// etcd dies by itself; systemd starts it again.
     pub fn kill_etcd(&self, name: &str) {
         let now = self.now_ms();
@@ -314,7 +329,7 @@ impl State {
             let machine = self
                 .machines
                 .values()
-                .find(|it| it.peer_url() == member.peer_url);
+                .find(|it| it.peer_url == member.peer_url);
             Voter {
                 member: member.id,
                 up: running.get(&member.id).is_some_and(|(side, _)| *side == 0),
