@@ -20,6 +20,7 @@ pub struct Named {
 
 /// The paths in a cluster file. A text that is no YAML names none: the coordinator says what is wrong with it.
 pub fn named_files(text: &str) -> Vec<Named> {
+    let text = crate::spec::file::without_empty_documents(text);
     let value: Value = serde_saphyr::from_str(text).unwrap_or_default();
     let mut found = Vec::new();
     for (pointer, field) in [

@@ -285,5 +285,16 @@ pub struct Apt {
 
 /// Parses the text; the error names line and column.
 pub fn parse(text: &str) -> Result<ClusterFile, String> {
-    serde_saphyr::from_str(text).map_err(|error| error.to_string())
+    serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| error.to_string())
+}
+
+/// A `---` at the end, with at most comments after it, begins no second document.
+pub fn without_empty_documents(mut text: &str) -> &str {
+    let is_empty = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
+    while let Some((before, rest)) = text.rsplit_once("\n---")
+        && rest.lines().all(is_empty)
+    {
+        text = &text[..=before.len()];
+    }
+    text
 }
