@@ -10,6 +10,7 @@ use quorate_proto::v1::Problem;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::AsyncBufReadExt;
@@ -19,6 +20,14 @@ use tonic::transport::{Channel, Endpoint};
 
 /// TCP, TLS and HTTP/2 together: a loaded coordinator answers in well under a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// This machine's end of the latest connection to a coordinator.
+static LOCAL_ADDRESS: Mutex<Option<IpAddr>> = Mutex::new(None);
+
+/// The address from which a coordinator was last reached.
+pub fn local_address() -> Option<IpAddr> {
+    *LOCAL_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Dials with the certificate of the moment, so that a renewed one is used from the next dial on.
 #[derive(Clone)]
@@ -72,6 +81,8 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
             let (host, port, name) = &*target;
             let tcp = TcpStream::connect((host.as_str(), *port)).await?;
             tcp.set_nodelay(true)?;
+            let local = tcp.local_addr()?.ip().to_canonical();
+            *LOCAL_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner) = Some(local);
             let mut stream = tls.connect(name.clone(), tcp).await?;
             // In TLS 1.3 the server's first words tell whether it takes our certificate, and HTTP/2 would keep no more of a no than its text.
             if is_judged {

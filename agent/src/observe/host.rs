@@ -1,6 +1,7 @@
 //! The machine: name, addresses, sizes, and the versions of what is installed.
 
 use crate::host::tool::Tool;
+use crate::link::dial;
 use crate::paths::Paths;
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
@@ -54,7 +55,7 @@ pub async fn facts(paths: &Paths) -> HostFacts {
         hostname: hostname(paths),
         machine_id: machine_id(paths),
         boot_id: boot_id(paths),
-        addresses: addresses(),
+        addresses: addresses(paths),
         os: os_name(&text(paths, "/etc/os-release")),
         kernel: text(paths, "/proc/sys/kernel/osrelease"),
         architecture: architecture().to_owned(),
@@ -136,12 +137,12 @@ fn uptime(uptime: &str) -> i64 {
         .unwrap_or(0)
 }
 
-/// By which other machines may reach this one.
-fn addresses() -> Vec<String> {
+/// By which other machines may reach this one. The first is the node's address if the cluster file names none.
+fn addresses(paths: &Paths) -> Vec<String> {
     let Ok(interfaces) = getifaddrs() else {
         return Vec::new();
     };
-    let found: BTreeSet<IpAddr> = interfaces
+    let found: Vec<(String, IpAddr)> = interfaces
         .filter(|interface| {
             interface.flags.contains(InterfaceFlags::IFF_UP)
                 && !interface.flags.contains(InterfaceFlags::IFF_LOOPBACK)
@@ -149,15 +150,45 @@ fn addresses() -> Vec<String> {
         .filter_map(|interface| {
             let address = interface.address?;
             let four = address.as_sockaddr_in().map(|a| IpAddr::from(a.ip()));
-            four.or_else(|| address.as_sockaddr_in6().map(|a| IpAddr::from(a.ip())))
+            let address = four.or_else(|| address.as_sockaddr_in6().map(|a| IpAddr::from(a.ip())));
+            Some((interface.interface_name, address.filter(is_reachable)?))
         })
-        .filter(is_reachable)
         .collect();
-    found
-        .into_iter()
-        .take(MAX_ADDRESSES)
-        .map(|address| address.to_string())
-        .collect()
+    let routes = text(paths, "/proc/net/route");
+    let ordered = preferred_first(&found, dial::local_address(), &routes);
+    let first = ordered.iter().take(MAX_ADDRESSES);
+    first.map(IpAddr::to_string).collect()
+}
+
+/// First the interface with `local`, from which the coordinator was reached, then one with a default route, and bridges of containers
+/// last. On each, IPv4 comes before IPv6, and otherwise the kernel's order holds, which has the primary address before floating ones.
+fn preferred_first(found: &[(String, IpAddr)], local: Option<IpAddr>, routes: &str) -> Vec<IpAddr> {
+    const OF_CONTAINERS: [&str; 10] = [
+        "docker", "br-", "virbr", "lxdbr", "podman", "cni", "flannel", "cilium", "tunl", "kube-",
+    ];
+    let dialing = found.iter().find(|(_, address)| Some(*address) == local);
+    let defaults: Vec<&str> = routes
+        .lines()
+        .filter_map(
+            |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+                [name, "00000000", _, _, _, _, _, "00000000", ..] => Some(name),
+                _ => None,
+            },
+        )
+        .collect();
+    let mut ordered: Vec<&(String, IpAddr)> = found.iter().collect();
+    ordered.sort_by_key(|(name, address)| {
+        (
+            dialing.is_none_or(|(dialing, _)| dialing != name),
+            !defaults.contains(&name.as_str()),
+            OF_CONTAINERS.iter().any(|it| name.starts_with(it)),
+            address.is_ipv6(),
+            Some(*address) != local,
+        )
+    });
+    let mut seen = BTreeSet::new();
+    let addresses = ordered.into_iter().map(|(_, address)| *address);
+    addresses.filter(|address| seen.insert(*address)).collect()
 }
 
 /// Of interfaces with a device: those that pod networks make may be the same everywhere.
@@ -269,6 +300,33 @@ mod tests {
             crate::host::files::write_atomic(&file, text.as_bytes(), 0o644).unwrap();
         }
         assert_eq!(mac_addresses(&paths), ["52:54:00:00:00:01"]);
+    }
+
+    #[test]
+    fn the_first_address_is_on_the_interface_that_reaches_the_coordinator() {
+        let routes = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\n\
+                      docker0\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\n\
+                      eth0\t00000000\t0100A8C0\t0003\t0\t0\t100\t00000000\n";
+        let found = [
+            ("docker0", "172.17.0.1"),
+            ("eth1", "192.168.56.5"),
+            ("eth1", "192.168.56.2"),
+            ("eth0", "192.168.0.9"),
+            ("eth1", "fd00::5"),
+        ];
+        let found = found.map(|(name, address)| (name.to_owned(), address.parse().unwrap()));
+        for (local, routes, first) in [
+            ("192.168.0.9", routes, "192.168.0.9"),
+            ("192.168.56.2", routes, "192.168.56.2"),
+            ("fd00::5", routes, "192.168.56.5"),
+            // The coordinator runs on this machine.
+            ("127.0.0.1", routes, "192.168.0.9"),
+            ("127.0.0.1", "", "192.168.56.5"),
+        ] {
+            let ordered = preferred_first(&found, local.parse().ok(), routes);
+            assert_eq!(ordered[0].to_string(), first, "{local}");
+            assert_eq!(ordered.len(), found.len());
+        }
     }
 
     #[test]
