@@ -1,6 +1,7 @@
 //! kubeadm's configuration of one node, from the cluster's, the node's and the user's documents (pure).
 
 use super::documents::{self, Kind, merge};
+use super::mark;
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig, Problem};
 use serde_json::{Value, json};
@@ -14,6 +15,9 @@ pub struct Config {
     kubelet: Value,
     kube_proxy: Value,
     user_tokens: bool,
+    user_algorithm: bool,
+    /// The node has the role worker, alone or beside control-plane.
+    worker: bool,
 }
 
 impl Config {
@@ -29,11 +33,14 @@ impl Config {
             kubelet: ours(Kind::Kubelet),
             kube_proxy: ours(Kind::KubeProxy),
             user_tokens: false,
+            user_algorithm: false,
+            worker: node.worker,
         };
         for (kind, user) in documents::parse(&cluster.kubeadm_documents)? {
             if let Some(problem) = guard::check(kind, &ours(kind), &user).into_iter().next() {
                 return Err(problem);
             }
+            config.user_algorithm |= user["encryptionAlgorithm"].is_string();
             merge(config.document_mut(kind), &user);
         }
         config.user_tokens = config.init["bootstrapTokens"].is_array();
@@ -69,6 +76,16 @@ impl Config {
         let mut cluster = self.cluster.clone();
         cluster["certificatesDir"] = json!(folder);
         documents::render([&self.init, &cluster, &self.kubelet, &self.kube_proxy])
+    }
+
+    /// For `kubeadm init phase certs sa`. The key that signs service account tokens is RSA, as with kubeadm alone, unless the user chose
+    /// an algorithm: some OIDC verifiers accept only RS256.
+    pub fn for_service_account_key(&self, folder: &str) -> String {
+        let mut config = self.clone();
+        if !self.user_algorithm {
+            config.cluster["encryptionAlgorithm"] = json!("RSA-2048");
+        }
+        config.for_certificates(folder)
     }
 
     /// For the etcd manifest of a node that joins the given members.
@@ -148,12 +165,13 @@ impl Config {
         }
     }
 
-    /// The taints that a control plane of this configuration gets, kubeadm's default unless the user or the role says otherwise.
+    /// The taints that a control plane gets: the user's, or else kubeadm's default. One that is also a worker never gets the default.
     pub fn member_taints(&self) -> Vec<Value> {
-        match self.init["nodeRegistration"]["taints"].as_array() {
-            Some(taints) => taints.clone(),
-            None => vec![json!({"key": super::mark::CONTROL_PLANE, "effect": "NoSchedule"})],
-        }
+        let default = mark::default_taint();
+        let given = self.init["nodeRegistration"]["taints"].as_array().cloned();
+        let mut taints = given.unwrap_or_else(|| vec![default.clone()]);
+        taints.retain(|taint| !(self.worker && mark::same_taint(taint, &default)));
+        taints
     }
 }
 

@@ -279,6 +279,41 @@ fn a_members_taints_follow_its_roles_and_the_user() {
 }
 
 #[test]
+fn a_control_plane_that_is_a_worker_keeps_only_the_users_other_taints() {
+    let cluster = ClusterConfig {
+        kubeadm_documents: vec![
+            "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nnodeRegistration: {taints: \
+             [{key: node-role.kubernetes.io/control-plane, effect: NoSchedule}, {key: a, effect: NoExecute}]}\n"
+                .to_owned(),
+        ],
+        ..cluster()
+    };
+    let both = NodeConfig {
+        worker: true,
+        ..node()
+    };
+    assert_eq!(
+        Config::build(&cluster, &both).unwrap().member_taints(),
+        [json!({"key": "a", "effect": "NoExecute"})]
+    );
+}
+
+#[test]
+fn the_service_account_key_is_rsa_unless_the_user_chose_an_algorithm() {
+    let algorithm = |text: String| parsed(&text)[1]["encryptionAlgorithm"].clone();
+    let plain = Config::build(&cluster(), &node()).unwrap();
+    assert_eq!(algorithm(plain.for_service_account_key("/x")), "RSA-2048");
+    assert_eq!(algorithm(plain.for_certificates("/x")), "ECDSA-P256");
+    let own = with_documents(&[
+        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nencryptionAlgorithm: RSA-4096\n",
+    ]);
+    assert_eq!(
+        algorithm(own.unwrap().for_service_account_key("/x")),
+        "RSA-4096"
+    );
+}
+
+#[test]
 fn the_throwaway_token_gives_way_to_the_users() {
     let plain = Config::build(&cluster(), &node()).unwrap();
     let tokens =

@@ -63,10 +63,11 @@ async fn further(context: &Context, config: &Config) -> Result<(), Problem> {
 /// Labels, taints and annotation of a control plane, as kubeadm sets them.
 async fn mark_member(context: &Context, config: &Config) -> Result<(), Problem> {
     let path = ready::node_path(&context.node()?.name);
+    let worker = context.node()?.worker;
     let mut api = Api::new(&context.paths)?;
     ready::until(context, "the Node to be marked", MARK_LIMIT, async || {
         let node = api.get(&path).await?.unwrap_or_default();
-        let Some(patch) = mark::patch(&node, &config.member_taints()) else {
+        let Some(patch) = mark::patch(&node, &config.member_taints(), worker) else {
             return Ok(());
         };
         match api.merge(&path, &patch).await? {

@@ -1,14 +1,20 @@
 //! What kubeadm writes on the Node of a control plane: role label, taints, runtime socket (pure).
 
 use super::CRI_SOCKET;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 pub const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const NOT_BEHIND_BALANCERS: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 const SOCKET: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 
+/// The taint that keeps workloads off a control plane.
+pub fn default_taint() -> Value {
+    json!({"key": CONTROL_PLANE, "effect": "NoSchedule"})
+}
+
 /// A merge patch that makes `node` a control plane, or nothing if it is one. Bound to the version that was read.
-pub fn patch(node: &Value, taints: &[Value]) -> Option<Value> {
+/// One that is also a `worker` stays a target of Services of type LoadBalancer.
+pub fn patch(node: &Value, taints: &[Value], worker: bool) -> Option<Value> {
     let present = node["spec"]["taints"]
         .as_array()
         .cloned()
@@ -21,9 +27,11 @@ pub fn patch(node: &Value, taints: &[Value]) -> Option<Value> {
             .cloned(),
     );
     let metadata = &node["metadata"];
-    let labelled = [CONTROL_PLANE, NOT_BEHIND_BALANCERS]
-        .iter()
-        .all(|label| metadata["labels"][label] == "");
+    let mut labels = Map::from_iter([(CONTROL_PLANE.to_owned(), json!(""))]);
+    if !worker {
+        labels.insert(NOT_BEHIND_BALANCERS.to_owned(), json!(""));
+    }
+    let labelled = labels.keys().all(|label| metadata["labels"][label] == "");
     let annotated = metadata["annotations"][SOCKET] == CRI_SOCKET;
     if labelled && annotated && wanted.len() == present.len() {
         return None;
@@ -31,7 +39,7 @@ pub fn patch(node: &Value, taints: &[Value]) -> Option<Value> {
     Some(json!({
         "metadata": {
             "resourceVersion": metadata["resourceVersion"],
-            "labels": {CONTROL_PLANE: "", NOT_BEHIND_BALANCERS: ""},
+            "labels": labels,
             "annotations": {SOCKET: CRI_SOCKET},
         },
         "spec": {"taints": wanted},
@@ -51,10 +59,6 @@ fn contains(taints: &[Value], wanted: &Value) -> bool {
 mod tests {
     use super::*;
 
-    fn default_taint() -> Value {
-        json!({"key": CONTROL_PLANE, "effect": "NoSchedule"})
-    }
-
     #[test]
     fn marks_once_and_keeps_what_is_there() {
         let not_ready = json!({"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule", "timeAdded": "x"});
@@ -62,21 +66,21 @@ mod tests {
             "metadata": {"resourceVersion": "7", "labels": {"a": "b"}},
             "spec": {"taints": [not_ready]},
         });
-        let patch = super::patch(&node, &[default_taint()]).unwrap();
+        let patch = super::patch(&node, &[default_taint()], false).unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
+        assert_eq!(patch["metadata"]["labels"][NOT_BEHIND_BALANCERS], "");
         assert_eq!(patch["spec"]["taints"], json!([default_taint(), not_ready]));
 
         super::super::documents::merge(&mut node, &patch);
         assert_eq!(node["metadata"]["labels"]["a"], "b");
-        assert_eq!(super::patch(&node, &[default_taint()]), None);
+        assert_eq!(super::patch(&node, &[default_taint()], false), None);
     }
 
     #[test]
     fn no_taint_where_none_is_wanted() {
         let node = json!({"metadata": {"resourceVersion": "7"}, "spec": {}});
-        assert_eq!(
-            super::patch(&node, &[]).unwrap()["spec"]["taints"],
-            json!([])
-        );
+        let patch = super::patch(&node, &[], true).unwrap();
+        assert_eq!(patch["spec"]["taints"], json!([]));
+        assert_eq!(patch["metadata"]["labels"], json!({CONTROL_PLANE: ""}));
     }
 }

@@ -77,7 +77,13 @@ pub async fn make(
     for (name, bytes) in shared.into_iter().flatten() {
         files::write_atomic(&staged.join(name), bytes, mode(name))?;
     }
-    let text = config.for_certificates(&staged.display().to_string());
+    let folder = staged.display().to_string();
+    if shared.is_none() {
+        // `certs all` keeps a key that exists.
+        let text = config.for_service_account_key(&folder);
+        phase(context, &["certs", "sa"], &text).await?;
+    }
+    let text = config.for_certificates(&folder);
     phase(context, &["certs", "all"], &text).await?;
     install(&layout)
 }

@@ -250,15 +250,17 @@ impl Machine {
         match words {
             ["version", ..] => return says("v1.33.13\n".to_owned()),
             ["config", "images", ..] => {}
-            ["init", "phase", "certs", "all", "--config", file] => {
+            ["init", "phase", "certs", which, "--config", file] => {
                 let text = fs::read_to_string(file).expect("a configuration");
                 let folder = text.split("\"certificatesDir\": \"").nth(1);
                 let folder = folder.and_then(|it| it.split('"').next());
                 let folder = Path::new(folder.expect("a folder"));
-                for name in SHARED_KEYS
+                assert_eq!(text.contains("RSA-2048"), *which == "sa", "{which}");
+                assert_eq!(folder.join("sa.key").exists(), *which == "all", "{which}");
+                let names = SHARED_KEYS
                     .iter()
-                    .chain(&["apiserver.crt", "apiserver.key"])
-                {
+                    .chain(&["apiserver.crt", "apiserver.key"]);
+                for name in names.filter(|name| *which == "all" || name.starts_with("sa.")) {
                     make(&folder.join(name));
                 }
             }
