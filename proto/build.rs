@@ -29,6 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Queues have room for dozens of messages, each as large as the largest kind.
         .boxed(".quorate.v1.AgentMessage.message.report")
         .boxed(".quorate.v1.AgentMessage.message.done")
+        .boxed(".quorate.v1.AgentMessage.message.log_reply")
         .boxed(".quorate.v1.CoordinatorMessage.message.delivery")
         .codec_path("crate::codec::Lean")
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")

@@ -49,6 +49,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         handler: runner.clone(),
         outbox,
         redial: redial_here,
+        logs: Some(paths.clone()),
     };
     tracing::info!(
         node = identity.node_name,

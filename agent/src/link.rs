@@ -2,18 +2,21 @@
 //!
 //! What an order does is behind [`Handler`], so that a simulator runs thousands of agents through this very code.
 //! - [`dial`]: TLS and HTTP/2; [`session`]: one session from hello to its end; [`outbox`]: what waits to be sent;
-//!   [`backoff`]: when to dial again; [`telling`]: lets a superseded coordinator know; [`failure`]: errors of the network by name.
+//!   [`backoff`]: when to dial again; [`telling`]: lets a superseded coordinator know; [`failure`]: errors of the network by name;
+//!   [`logs`]: log queries, which are answered beside orders.
 
 pub mod backoff;
 pub mod dial;
 pub mod failure;
 mod greeting;
+mod logs;
 pub mod outbox;
 pub mod session;
 mod telling;
 mod unchanged;
 
 use crate::identity::merge_endpoints;
+use crate::paths::Paths;
 use backoff::{Backoff, Ended};
 use dial::Dialer;
 use failure::Failure;
@@ -66,6 +69,8 @@ pub struct Link<H: Handler> {
     pub outbox: Arc<Outbox>,
     /// A change ends the session and dials anew at once: the certificate was renewed.
     pub redial: watch::Receiver<()>,
+    /// The host whose logs the coordinator can read. A simulated agent has none.
+    pub logs: Option<Paths>,
 }
 
 /// Why a session ended.

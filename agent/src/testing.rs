@@ -253,6 +253,8 @@ impl Session {
             | FromAgent::Heartbeat(_)
             | FromAgent::Accepted(_)
             | FromAgent::Progress(_)
+            | FromAgent::LogReply(_)
+            | FromAgent::Features(_)
             | FromAgent::Goodbye(_) => None,
         })
         .await

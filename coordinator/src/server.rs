@@ -114,7 +114,7 @@ pub async fn serve_mutual(
     let agent = AgentServer::new(AgentService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
-    let operator = OperatorServer::new(OperatorService::new(parts))
+    let operator = OperatorServer::new(OperatorService::new(parts, shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_ANSWER_BYTES);
     let routes = Routes::new(agent).add_service(operator).prepare();

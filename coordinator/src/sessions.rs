@@ -3,6 +3,7 @@
 
 mod event;
 mod lines;
+mod logs;
 mod news;
 mod quota;
 mod view;
@@ -15,7 +16,7 @@ use lines::Heard;
 use prost::Message as _;
 use quorate_proto::limits::{REPORT_AT_REST_MS, WATCHED_AT_REST_MS};
 use quorate_proto::v1::{
-    CoordinatorMessage, Goodbye, Hello, NodeReport, OrderDone, OrderProgress, Pace,
+    CoordinatorMessage, Goodbye, Hello, LogReply, NodeReport, OrderDone, OrderProgress, Pace,
     coordinator_message,
 };
 use quota::Quota;
@@ -24,7 +25,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
@@ -67,6 +68,8 @@ struct Live {
     duty: Option<bool>,
     /// It was told to report more often than anybody does at rest, or to look at somebody: that it has looked again is news too.
     awaited: bool,
+    /// Log queries without a reply, by their IDs.
+    log_queries: HashMap<u64, oneshot::Sender<LogReply>>,
 }
 
 /// Held by the task that serves one agent's stream.
@@ -122,6 +125,7 @@ impl Sessions {
             ended: session.ended.clone(),
             duty: None,
             awaited: false,
+            log_queries: HashMap::new(),
         };
         let view = NodeView::connected(&node, session.number, &hello, peer);
         let older = {

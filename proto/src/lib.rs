@@ -23,6 +23,7 @@ pub mod codec;
 mod fuzz;
 pub mod kubeadm;
 pub mod limits;
+mod outcome;
 pub mod ports;
 pub mod problem;
 pub mod redacted;

@@ -28,3 +28,7 @@ pub const KEEPALIVE_INTERVAL_SECONDS: u64 = 20;
 pub const KEEPALIVE_TIMEOUT_SECONDS: u64 = 10;
 /// Lines of progress that wait for a slow link; older ones are dropped.
 pub const PROGRESS_QUEUE: usize = 256;
+/// The most lines that can be requested from the end of a log.
+pub const LOG_LINES: u32 = 5_000;
+/// Logs that are read or followed at the same time. Each reader holds a page of up to 1 MiB.
+pub const LOG_READERS: usize = 16;

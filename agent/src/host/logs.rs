@@ -16,7 +16,7 @@ use crate::paths::Paths;
 use std::collections::VecDeque;
 
 /// The most lines in one page.
-pub const MAX_LINES: usize = 5_000;
+pub const MAX_LINES: usize = quorate_proto::limits::LOG_LINES as usize;
 /// The most bytes in one page: a quarter of the largest message to the coordinator.
 const MAX_BYTES: usize = 1024 * 1024;
 /// Longer lines are cut.

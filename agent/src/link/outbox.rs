@@ -2,9 +2,9 @@
 //!
 //! Nothing here has to survive: results are in the journal and are told again after each welcome.
 
-use quorate_proto::limits::PROGRESS_QUEUE;
+use quorate_proto::limits::{LOG_READERS, PROGRESS_QUEUE};
 use quorate_proto::v1::agent_message::Message;
-use quorate_proto::v1::{OrderAccepted, OrderDone, OrderProgress};
+use quorate_proto::v1::{LogReply, OrderAccepted, OrderDone, OrderProgress};
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
@@ -33,6 +33,15 @@ impl Outbox {
 
     pub fn done(&self, done: OrderDone) {
         self.answer(Message::Done(Box::new(done)));
+    }
+
+    /// Replies are large, so few of them wait. The coordinator gives up on a query that gets no reply.
+    pub fn logs(&self, reply: LogReply) {
+        let is_reply = |message: &&Message| matches!(message, Message::LogReply(_));
+        let waiting = self.lock().messages.iter().filter(is_reply).count();
+        if waiting < LOG_READERS {
+            self.answer(Message::LogReply(Box::new(reply)));
+        }
     }
 
     /// Kept while there is no session; the oldest lines give way, which their sequence numbers show.

@@ -3,15 +3,15 @@
 use super::failure::Failure;
 use super::greeting::{Greeted, greet};
 use super::unchanged::Unchanged;
-use super::{End, Handler, Link, LinkState, telling};
+use super::{End, Handler, Link, LinkState, logs, telling};
 use crate::host::boot_clock;
 use crate::journal::now_ms;
 use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS};
 use quorate_proto::v1::agent_message::Message as Ours;
 use quorate_proto::v1::coordinator_message::Message as Theirs;
 use quorate_proto::v1::{
-    AgentMessage, CoordinatorMessage, Goodbye, Heartbeat, NodeReport, OrderDone, Pace, Problem,
-    Welcome,
+    AgentMessage, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, OrderDone, Pace,
+    Problem, Welcome,
 };
 use std::collections::VecDeque;
 use std::future::Future;
@@ -138,7 +138,9 @@ pub(super) async fn run<H: Handler>(
         link,
         sender,
         incoming,
-        ready: VecDeque::new(),
+        ready: VecDeque::from([Ours::Features(Features {
+            logs: link.logs.is_some(),
+        })]),
         heartbeat: every(Duration::from_secs(u64::from(heartbeat))),
         report: every(Duration::from_millis(u64::from(REPORT_AT_REST_MS))),
         welcomed_ms: heartbeat.saturating_mul(1_000),
@@ -283,6 +285,11 @@ impl<H: Handler> Session<'_, H> {
                     heartbeat_ms,
                     isolation: None,
                 };
+            }
+            Some(Theirs::LogQuery(query)) => {
+                if let Some(paths) = &self.link.logs {
+                    logs::answer(paths.clone(), self.link.outbox.clone(), query);
+                }
             }
             Some(Theirs::Heard(beat)) => self.heard(beat.sequence),
             Some(Theirs::Goodbye(goodbye)) => return Some(End::Goodbye(goodbye)),

@@ -45,6 +45,7 @@ impl Executor {
         let began = Instant::now();
         let timeout = timeout_of(&order);
         let id = order.id.clone();
+        let node = order.node.as_ref().map(|node| node.name.clone());
         let context = Context {
             paths: self.paths.clone(),
             order: Arc::new(order),
@@ -71,6 +72,9 @@ impl Executor {
         if result.status == OrderStatus::Unspecified as i32 {
             result.status = OrderStatus::Succeeded as i32;
         }
+        if let Some(node) = node {
+            name_node(&mut result, &node);
+        }
         result.id = id;
         result.duration_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         (result, sealed)
@@ -85,13 +89,23 @@ pub fn failed(problem: Problem) -> OrderResult {
     }
 }
 
+/// Puts the node's name into advice such as `quorate logs NODE kubelet`, so that the command can be pasted.
+pub(super) fn name_node(result: &mut OrderResult, node: &str) {
+    let named = format!("quorate logs {node}");
+    let findings = result.findings.iter_mut();
+    let problems = findings.filter_map(|finding| finding.problem.as_mut());
+    for problem in problems.chain(&mut result.problem) {
+        problem.next = problem.next.replace("quorate logs NODE", &named);
+    }
+}
+
 fn panicked() -> Problem {
     // The message of the panic is in the journal of systemd; here it could carry a value.
     Problem::new(
         "agent-bug",
         "the order ended in a programming error of the agent",
     )
-    .next("report it with the output of: journalctl -u 'quorate-*'")
+    .next("report it with the output of: quorate logs NODE")
 }
 
 fn too_slow(timeout: Duration) -> Problem {

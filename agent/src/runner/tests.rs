@@ -1,6 +1,7 @@
 //! The agent behind its link, over real mTLS, with orders from a script.
 
 mod delivery;
+mod logs;
 mod running;
 mod session;
 mod takeover;
@@ -169,6 +170,7 @@ impl Node {
             handler: runner.clone(),
             outbox,
             redial: redial_here,
+            logs: Some(self.paths()),
         };
         let stop = CancellationToken::new();
         Agent {

@@ -157,7 +157,7 @@ fn died(unit: &str, verdict: &str) -> Problem {
     Problem::new("order-interrupted", "the order ended without a result")
         .at(unit)
         .because(format!("systemd says: {verdict}"))
-        .next(format!("journalctl -u {unit}"))
+        .next("quorate logs NODE")
 }
 
 #[cfg(test)]

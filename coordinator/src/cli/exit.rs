@@ -80,7 +80,7 @@ Environment:
 Manuals, such as `man 7 quorate-node`:
   files     quorate-cluster-file(5), quorate-coordinator-file(5)
   changes   quorate-cluster(7), quorate-endpoint(7), quorate-node(7)
-  failures  quorate-drill(7), quorate-recovery(7)
+  failures  quorate-troubleshooting(7), quorate-drill(7), quorate-recovery(7)
   figures   quorate-metrics(7), quorate-limits(7)";
 
 #[cfg(test)]

@@ -36,8 +36,8 @@ use quorate_proto::v1::Problem;
 use std::process::ExitCode;
 use tokio::runtime::{Builder, Runtime};
 use verbs::{
-    Session, access, apply, artifacts, backup, certificates, drill, endpoint, health, local,
-    member, nodes, power, recover, snapshot, tokens, user,
+    Session, access, apply, artifacts, backup, certificates, diagnose, drill, endpoint, health,
+    local, member, nodes, power, recover, snapshot, tokens, user,
 };
 
 pub use context::{Context, SYSTEM_CONTEXT};
@@ -73,6 +73,7 @@ fn runtime(command: &Command) -> Outcome<Runtime> {
         | Command::Operation(_)
         | Command::Status(_)
         | Command::Check(_)
+        | Command::Logs(_)
         | Command::Snapshot(_)
         | Command::Recover(_)
         | Command::Cluster(_)
@@ -117,6 +118,7 @@ async fn run(command: Command, console: &Console, places: &Places) -> Result<Exi
         Command::Operation(command) => apply::operation(session, command).await,
         Command::Status(args) => health::status(session, args).await,
         Command::Check(args) => health::check(session, args).await,
+        Command::Logs(args) => diagnose::logs(session, args).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
         Command::Recover(args) => recover::run(session, args).await,
         Command::Cluster(command) => power::run(session, command).await,

@@ -261,6 +261,7 @@ pub fn nodes() -> ListNodesResponse {
                 zone: "a".into(),
                 certificate_expires_unix: NOW + 86_400,
                 revoked: false,
+                distribution: Distribution::Kubeadm.into(),
             },
             NodeInfo {
                 id: "n2".into(),

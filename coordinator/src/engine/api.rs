@@ -39,6 +39,8 @@ pub trait EngineApi: Send + Sync + 'static {
         request: WatchOperationRequest,
     ) -> Result<EventStream, Problem>;
 
+    fn show_operation(&self, id: &str) -> Result<ShowOperationResponse, Problem>;
+
     async fn cancel_operation(
         &self,
         caller: &str,

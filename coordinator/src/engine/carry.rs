@@ -133,13 +133,13 @@ impl<'a> Carrier<'a> {
         let mut record = ClusterRecord::clone(&self.view.record);
         record.dirty.insert(node.0.clone());
         let kind = self.view.facts.change.as_ref().map(|it| it.kind);
-        if kind == Some(ChangeKind::Join) {
-            self.state.join_failed(self.view, node);
-        }
+        let failed =
+            (kind == Some(ChangeKind::Join)).then(|| self.state.join_failed(self.view, node));
         let transaction = self
             .release("membership-abandon", node)
             .unchanged(Key::cluster(&record.name), self.view.stored)
             .put(Key::cluster(&record.name), &record);
+        let transaction = super::history::record(&self.state.shared.store, transaction, failed);
         self.state.commit(transaction).await?;
         let line = match kind {
             Some(ChangeKind::Found) => "its disk is empty: the cluster is formed from the start",

@@ -105,6 +105,10 @@ impl EngineApi for Engine {
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 
+    fn show_operation(&self, id: &str) -> Result<ShowOperationResponse, Problem> {
+        super::history::show(&self.shared, id)
+    }
+
     async fn cancel_operation(
         &self,
         caller: &str,

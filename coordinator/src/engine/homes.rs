@@ -4,6 +4,7 @@ use super::records::ClusterRecord;
 use super::status::roles;
 use super::wishes::Wishes;
 use crate::store::{Kind, Prefix, Revision, Store};
+use quorate_proto::v1::Distribution;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ pub struct Home {
     pub cluster: String,
     pub roles: String,
     pub zone: String,
+    pub distribution: Distribution,
 }
 
 /// By the nodes' names. Thousands of workers are alike, and share one.
@@ -82,6 +84,10 @@ fn of(cluster: &ClusterRecord) -> Homes {
             cluster: cluster.name.clone(),
             roles: roles(&node.config),
             zone: node.config.zone.clone(),
+            distribution: match cluster.spec.is_kubeadm() {
+                true => Distribution::Kubeadm,
+                false => Distribution::Etcd,
+            },
         };
         let home = kinds
             .entry(home)

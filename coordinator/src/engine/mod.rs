@@ -15,6 +15,7 @@
 //!   [`dead`]: who tells that a node is dead; [`isolation`]: nodes that stop their own pods; [`purge`]: dead ones that are removed; [`orphans`]: what belongs
 //!   to no node.
 //! - [`pending_settings`]: settings of the file that joined nodes lack.
+//! - [`history`]: the steps of each operation and their failed tries.
 //! - [`formed`]: what a coordinator that was restored learns of its clusters.
 //! - [`homes`]: which cluster a node is part of; [`watching`]: tells watchers what is new in the clusters' state; [`watched`]: in an operation.
 //! - [`api`]: what operators may call; [`handle`]: does it; [`plan`], [`status`], [`check`]: their answers, and [`since`] what these take from the loop.
@@ -35,6 +36,7 @@ mod endpoint;
 mod examined;
 mod formed;
 mod handle;
+mod history;
 pub mod homes;
 mod images;
 mod isolation;

@@ -1,6 +1,7 @@
 //! What becomes of orders that fail or are lost, and of operations that end. [`super::settle`] takes results.
 
 use super::cluster::ClusterLoop;
+use super::history::{self, Step};
 use super::records::*;
 use super::shared::stored;
 use super::view::{Durable, View};
@@ -23,6 +24,11 @@ const FORGOTTEN_TOGETHER: usize = 50;
 /// What a promotion answers while the learner is not ready: asked again as long as the joiner lives.
 const NOT_YET: [&str; 3] = ["learner-not-ready", "learner-not-started", "order-timeout"];
 
+/// Whether a failure only means that the step is to be repeated.
+pub(super) fn is_not_yet(step: StepKind, problem: &Problem) -> bool {
+    step == StepKind::PromoteMember && NOT_YET.contains(&problem.code.as_str())
+}
+
 /// Troubles of before a restart, after which the time of day may be an earlier one: no pause is longer than it was.
 pub(super) fn resumed(troubles: &[Trouble], now: Time) -> Vec<Trouble> {
     let latest = now.plus(PAUSE_MS.into_iter().max().unwrap_or_default());
@@ -40,7 +46,7 @@ impl ClusterLoop {
             .problem
             .clone()
             .unwrap_or_else(|| Problem::new("order-failed", "the order failed"));
-        if pending.step == StepKind::PromoteMember && NOT_YET.contains(&problem.code.as_str()) {
+        if is_not_yet(pending.step, &problem) {
             return;
         }
         self.say(
@@ -97,7 +103,7 @@ impl ClusterLoop {
     }
 
     /// The join as a whole counts once, whichever of its orders failed how often.
-    pub(super) fn join_failed(&mut self, view: &View, node: &NodeName) {
+    pub(super) fn join_failed(&mut self, view: &View, node: &NodeName) -> Step {
         let parts = [StepKind::StartMember, StepKind::PromoteMember];
         let last = self
             .troubles
@@ -110,7 +116,10 @@ impl ClusterLoop {
         );
         self.troubles
             .retain(|t| !(&t.subject == node && parts.contains(&t.kind)));
+        let problem = Problem::new("join-abandoned", "the join was abandoned").because(&error);
         self.trouble(StepKind::AddMember, node, error, view.now);
+        let operation = view.operation.as_ref();
+        Step::failed(operation, StepKind::AddMember, &node.0, problem, view.now)
     }
 
     /// Orders that will bring no result: their node is gone while the membership change has to go on, or they are long overdue.
@@ -123,7 +132,9 @@ impl ClusterLoop {
             .cloned()
             .collect();
         for pending in &lost {
-            self.commit(Transaction::new().delete(Key::order(&self.cluster, &pending.order.id)))
+            let delete = Transaction::new().delete(Key::order(&self.cluster, &pending.order.id));
+            let step = Step::lost(pending, view.now);
+            self.commit(history::record(&self.shared.store, delete, [step]))
                 .await?;
             if view.record.spec.node(&pending.on).is_none() {
                 continue;
@@ -226,7 +237,9 @@ pub(super) fn forget_old(store: &Store, transaction: Transaction) -> Result<Tran
     let old = store.surplus(&all, FINISHED_OPERATIONS_KEPT, ended);
     let keys = old.map_err(stored)?.into_iter();
     Ok(keys.fold(transaction, |transaction, id| {
-        transaction.delete(Key::operation(&id))
+        transaction
+            .delete(Key::operation(&id))
+            .delete(Key::history(&id))
     }))
 }
 

@@ -4,6 +4,7 @@
 
 use super::carry::{Carrier, ORDERS_TOGETHER};
 use super::cluster::{ClusterLoop, LoopEvent};
+use super::history::{self, Step};
 use super::newcomer::Twins;
 use super::shared::Shared;
 use super::view::View;
@@ -120,6 +121,7 @@ impl ClusterLoop {
     ) -> Result<(), Problem> {
         let mut orders = Vec::new();
         let mut sealed = Vec::new();
+        let mut failed = Vec::new();
         for (step, given) in came {
             let (_, subject) = step.nodes();
             let given = match given {
@@ -128,6 +130,14 @@ impl ClusterLoop {
                 Some(Err(problem)) => {
                     self.say(view, &subject.0, &format!("no join material: {problem}"));
                     self.trouble(step.kind(), subject, problem.to_string(), view.now);
+                    let (operation, problem) = (view.operation.as_ref(), problem.clone());
+                    failed.push(Step::failed(
+                        operation,
+                        step.kind(),
+                        &subject.0,
+                        problem,
+                        view.now,
+                    ));
                     continue;
                 }
             };
@@ -140,7 +150,8 @@ impl ClusterLoop {
             orders.push(Arc::new(record));
             sealed.push(given.sealed);
         }
-        self.write_orders(view, &orders, Transaction::new()).await?;
+        let transaction = history::record(&self.shared.store, Transaction::new(), failed);
+        self.write_orders(view, &orders, transaction).await?;
         for (record, sealed) in orders.iter().zip(sealed) {
             self.send(&record.on, &record.order, sealed);
         }

@@ -3,6 +3,7 @@
 
 use super::cluster::ClusterLoop;
 use super::examined;
+use super::history::{self, Step};
 use super::observe::Ended;
 use super::pending_settings;
 use super::records::*;
@@ -159,7 +160,10 @@ impl ClusterLoop {
                 self.failed(view, pending, result);
             }
         }
-        let mut transaction = changes.transaction;
+        let steps = settled
+            .iter()
+            .map(|(pending, result)| Step::finished(pending, result, view.now));
+        let mut transaction = history::record(&self.shared.store, changes.transaction, steps);
         if let Some(record) = &changes.record {
             transaction = transaction.put(cluster, record);
         }

@@ -349,7 +349,20 @@ impl Shared {
         self.deliver(node, order, Vec::new())
             .map_err(|problem| problem.at(node))?;
         match tokio::time::timeout(patience, result).await {
-            Ok(Ok(done)) => Ok(done),
+            Ok(Ok(done)) => {
+                if let Some(result) = &done.result {
+                    tracing::info!(
+                        order = %result.id,
+                        %node,
+                        %kind,
+                        outcome = %result.outcome(),
+                        duration_ms = result.duration_ms,
+                        reason = result.problem.as_ref().map(Problem::reason),
+                        "order finished"
+                    );
+                }
+                Ok(done)
+            }
             Ok(Err(_)) | Err(_) => Err(Problem::new(
                 "agent-no-answer",
                 format!(
@@ -359,7 +372,7 @@ impl Shared {
             )
             .at(node)
             .because("the agent was disconnected or is busy")
-            .next(format!("on {node}: journalctl -u quorate-agent"))),
+            .next(format!("quorate logs {node}"))),
         }
     }
 

@@ -1,11 +1,14 @@
 //! What watchers of an operation are told.
 
 use super::cluster::ClusterLoop;
+use super::observe::FRESH_AT_WORK_MS;
 use super::records::OperationRecord;
 use super::told::Told;
 use super::view::{Durable, View};
 use super::watched::Line;
+use quorate_planner::intent::NodeName;
 use quorate_planner::round::Round;
+use quorate_planner::time::Time;
 use quorate_proto::v1::{OperationInfo, OrderProgress, Problem};
 use std::sync::Arc;
 
@@ -26,6 +29,16 @@ pub fn info(operation: &OperationRecord) -> OperationInfo {
     }
 }
 
+/// Idle agents report less often than an operation requires. Until they have answered the request for faster reports, connected
+/// nodes look disconnected and ready nodes look as if they had not joined.
+fn awaits_first_reports(view: &View, started: Time) -> bool {
+    view.now.since(started) < FRESH_AT_WORK_MS
+        && view.agents.iter().any(|(name, agent)| {
+            let marks = &view.facts.node(&NodeName(name.clone())).marks;
+            agent.connected && agent.reported_ms <= started.0 && marks.known().is_none()
+        })
+}
+
 impl ClusterLoop {
     /// What all nodes do, whenever one has changed for longer than a moment.
     pub(super) fn tell_round(&mut self, view: &View, round: &Round) {
@@ -35,6 +48,9 @@ impl ClusterLoop {
         if self.told.operation != operation.id {
             self.shared.watched.end(&self.told.operation);
             self.told = Told::of(&operation.id);
+        }
+        if self.told.is_empty() && awaits_first_reports(view, Time(operation.started_ms)) {
+            return;
         }
         if let Some(nodes) = self.told.take(&round.progress, view.now) {
             self.shared.watched.state(&info(operation), nodes);
@@ -67,7 +83,15 @@ impl ClusterLoop {
     }
 
     pub(super) fn tell_end(&mut self, operation: &OperationRecord) {
-        tracing::info!(operation = %operation.id, "{}", operation.state.word());
+        tracing::info!(
+            operation = %operation.id,
+            cluster = %operation.cluster,
+            kind = %operation.kind,
+            outcome = %operation.state.word(),
+            duration_ms = operation.finished_ms.saturating_sub(operation.started_ms),
+            reason = operation.problem.as_ref().map(Problem::reason),
+            "operation finished"
+        );
         let mut nodes = Arc::default();
         if let Ok(Some(view)) = self.look() {
             let round = quorate_planner::round::next(&view.facts, &view.intent, view.now);

@@ -28,6 +28,7 @@ impl ArtifactChoice for NoArtifacts {
 
 mod beginning_anew;
 mod dying;
+mod first_reports;
 mod founding;
 mod interrupted;
 mod keeping;

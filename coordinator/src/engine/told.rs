@@ -3,7 +3,7 @@
 
 use super::watched::Nodes;
 use quorate_planner::intent::NodeName;
-use quorate_planner::progress::Progress;
+use quorate_planner::progress::{Phase, Progress};
 use quorate_planner::time::Time;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +28,11 @@ impl Told {
         }
     }
 
+    /// Whether nothing has been reported yet.
+    pub fn is_empty(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
     /// What is to be told of all nodes, if that is something new.
     pub fn take(
         &mut self,
@@ -50,7 +55,10 @@ impl Told {
         let Some(told) = self.nodes.get(name) else {
             return observed;
         };
-        if !observed.idle || observed == told {
+        // A ready node's detail is what the whole operation waits for.
+        let waits =
+            observed.idle || (observed.phase == Phase::Ready && !observed.detail.is_empty());
+        if !waits || observed == told {
             self.idle.remove(name);
             return observed;
         }
@@ -66,7 +74,6 @@ impl Told {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_planner::progress::Phase;
 
     fn progress(phase: Phase, detail: &str, idle: bool) -> Progress {
         Progress {
@@ -126,13 +133,22 @@ mod tests {
     }
 
     #[test]
+    fn a_short_wait_of_a_rotation_is_not_reported() {
+        let step = progress(Phase::Endpoint, "probing", false);
+        let short = progress(Phase::Ready, "n1 is being changed", false);
+        let long = progress(Phase::Ready, "soaking", false);
+        let steps = [(0, &step), (10, &short), (500, &long), (1_600, &long)];
+        assert_eq!(told(&steps), ["probing", "soaking"]);
+    }
+
+    #[test]
     fn ends_are_told_at_once() {
         let work = progress(Phase::Finish, "finishing", false);
-        let ready = progress(Phase::Ready, "ready", false);
+        let ready = progress(Phase::Ready, "", false);
         let failed = progress(Phase::Failed, "failed", false);
         assert_eq!(
             told(&[(0, &work), (1, &ready), (2, &failed)]),
-            ["finishing", "ready", "failed"]
+            ["finishing", "", "failed"]
         );
     }
 }

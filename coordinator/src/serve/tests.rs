@@ -2,6 +2,7 @@
 
 mod access;
 mod bench;
+mod logs;
 mod metrics;
 mod nodes;
 mod security;

@@ -37,7 +37,7 @@ const WITHOUT_TENURE: [&str; 4] = [
 
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 47] = [
+pub const METHODS: [(&str, Allowed); 49] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -49,6 +49,7 @@ pub const METHODS: [(&str, Allowed); 47] = [
     ("/quorate.v1.Operator/Plan", Allowed::Readers),
     ("/quorate.v1.Operator/ListOperations", Allowed::Readers),
     ("/quorate.v1.Operator/WatchOperation", Allowed::Readers),
+    ("/quorate.v1.Operator/ShowOperation", Allowed::Readers),
     ("/quorate.v1.Operator/ListArtifacts", Allowed::Readers),
     ("/quorate.v1.Operator/ListCertificates", Allowed::Readers),
     ("/quorate.v1.Operator/Check", Allowed::Readers),
@@ -81,6 +82,8 @@ pub const METHODS: [(&str, Allowed); 47] = [
     ("/quorate.v1.Operator/AddArtifact", Allowed::Operators),
     ("/quorate.v1.Operator/RemoveArtifact", Allowed::Operators),
     ("/quorate.v1.Operator/SignUser", Allowed::Operators),
+    // Redaction cannot recognize every secret that a program prints.
+    ("/quorate.v1.Operator/ReadLogs", Allowed::Operators),
     ("/quorate.v1.Operator/RevokeNode", Allowed::Admins),
     ("/quorate.v1.Operator/CreateUser", Allowed::Admins),
     ("/quorate.v1.Operator/RevokeUser", Allowed::Admins),
@@ -277,6 +280,7 @@ mod tests {
         let changes = [
             "Enroll", "Renew", "Apply", "Create", "Revoke", "Add", "Sign", "Rotate", "RollBack",
             "Drop", "Repair", "Set", "Send", "Export", "Remove", "Recover", "Run", "Cancel",
+            "ReadLogs",
         ];
         for path in described() {
             let method = path.rsplit('/').next().unwrap();
@@ -295,6 +299,7 @@ mod tests {
             "Plan",
             "ListOperations",
             "WatchOperation",
+            "ShowOperation",
             "ListArtifacts",
             "ListCertificates",
             "Check",
@@ -311,6 +316,7 @@ mod tests {
         let operates = [
             "Apply",
             "CancelOperation",
+            "ReadLogs",
             "CreateToken",
             "RevokeToken",
             "AddArtifact",

@@ -3,6 +3,7 @@
 mod artifacts;
 mod audit;
 mod backup;
+mod logs;
 mod nodes;
 mod snapshots;
 mod tokens;
@@ -15,15 +16,18 @@ use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use std::pin::Pin;
 use tokio_stream::{Stream, StreamExt};
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 pub struct OperatorService {
     parts: Parts,
+    logs: logs::LogReaders,
 }
 
 impl OperatorService {
-    pub fn new(parts: Parts) -> Self {
-        OperatorService { parts }
+    pub fn new(parts: Parts, shutdown: CancellationToken) -> Self {
+        let logs = logs::LogReaders::new(shutdown);
+        OperatorService { parts, logs }
     }
 }
 
@@ -103,6 +107,22 @@ impl Operator for OperatorService {
         Ok(Response::new(Box::pin(
             events.map(|event| event.map_err(to_status)),
         )))
+    }
+
+    async fn show_operation(
+        &self,
+        request: Request<ShowOperationRequest>,
+    ) -> Answer<ShowOperationResponse> {
+        let (_, request) = open(request)?;
+        answer(self.parts.engine.show_operation(&request.id))
+    }
+
+    type ReadLogsStream = logs::Pages;
+
+    async fn read_logs(&self, request: Request<ReadLogsRequest>) -> Answer<logs::Pages> {
+        let (caller, _) = caller(&request).map_err(to_status)?;
+        let request = request.into_inner();
+        answer(self.logs.read(&self.parts, caller, request).await)
     }
 
     async fn cancel_operation(

@@ -10,6 +10,8 @@ pub enum Kind {
     Certificate,
     Cluster,
     Finding,
+    /// The steps of an operation.
+    History,
     Meta,
     Node,
     /// Node name -> node id, for as long as the node is not revoked.
@@ -30,6 +32,7 @@ impl Kind {
             Kind::Certificate => "certificate",
             Kind::Cluster => "cluster",
             Kind::Finding => "finding",
+            Kind::History => "history",
             Kind::Meta => "meta",
             Kind::Node => "node",
             Kind::NodeName => "node-name",
@@ -73,6 +76,10 @@ impl Key {
 
     pub fn finding(cluster: &str, node: &str) -> Self {
         Key::new(Kind::Finding, &[cluster, node])
+    }
+
+    pub fn history(operation: &str) -> Self {
+        Key::new(Kind::History, &[operation])
     }
 
     pub fn meta(name: &str) -> Self {

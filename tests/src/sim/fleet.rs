@@ -261,6 +261,7 @@ fn link(
         handler,
         outbox,
         redial: asked,
+        logs: None,
     };
     (link, redial)
 }

@@ -222,6 +222,8 @@ impl World {
             | Theirs::Hello(_)
             | Theirs::Heartbeat(_)
             | Theirs::Accepted(_)
+            | Theirs::LogReply(_)
+            | Theirs::Features(_)
             | Theirs::Goodbye(_) => {}
         }
         true

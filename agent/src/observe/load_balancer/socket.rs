@@ -62,5 +62,5 @@ fn silent(what: String) -> Problem {
     Problem::new("haproxy-down", what)
         .at(SOCKET)
         .because("haproxy.service does not run")
-        .next("journalctl -u haproxy")
+        .next("quorate logs NODE haproxy")
 }

@@ -2,15 +2,13 @@
 
 use super::environment::settled;
 use super::{data_folder, environment_file};
-use crate::host::tool::Tool;
-use crate::host::{files, service};
+use crate::host::{files, logs, service};
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
-use std::time::Duration;
 
 pub const NAME: &str = "etcd.service";
 /// Of the log, when the unit fails: etcd's own reason is among its last lines.
-const LOG_LINES: &str = "8";
+const LOG_LINES: usize = 8;
 
 /// Without a member's configuration the unit does nothing, also when the package starts it. A joiner reports ready only once it has
 /// caught up, however long that takes. A removed member ends with success and stays down; anything else is started again.
@@ -82,22 +80,15 @@ pub async fn failure() -> Result<Option<Problem>, Problem> {
     if !has_failed(&state, &restarts) {
         return Ok(None);
     }
-    let log = Tool::new("journalctl")
-        .args(["--unit", NAME, "--lines", LOG_LINES, "--no-pager"])
-        .args(["--output", "cat", "--quiet"])
-        .timeout(Duration::from_secs(10))
-        .run()
-        .await
-        .map(|output| output.stdout)
-        .unwrap_or_default();
+    let log = logs::unit_tail(NAME, LOG_LINES).await;
     Ok(Some(
         Problem::new(
             "etcd-does-not-start",
             format!("etcd.service is {state} after {restarts} restarts"),
         )
         .at(NAME)
-        .because(log.trim())
-        .next("journalctl -u etcd"),
+        .because(log.join("\n"))
+        .next("quorate logs NODE etcd"),
     ))
 }
 

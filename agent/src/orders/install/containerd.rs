@@ -177,7 +177,7 @@ async fn answers() -> Result<(), Problem> {
             format!("containerd does not answer: {says}"),
         )
         .at("/run/containerd/containerd.sock")
-        .next("look at `journalctl -u containerd` on the node")
+        .next("quorate logs NODE containerd")
     };
     Tool::new("ctr")
         .arg("version")
@@ -202,7 +202,7 @@ async fn answers() -> Result<(), Problem> {
         )
         .at(CONFIG)
         .because("a drop-in disables it, or one of its settings is invalid")
-        .next("look at `journalctl -u containerd` on the node")),
+        .next("quorate logs NODE containerd")),
     }
 }
 

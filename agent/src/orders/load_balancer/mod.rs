@@ -13,7 +13,7 @@ mod tests;
 
 use crate::context::{Context, Done, Outcome};
 use crate::host::tool::Tool;
-use crate::host::{files, service};
+use crate::host::{files, logs, service};
 use crate::marks;
 use crate::observe::load_balancer::socket;
 use crate::orders::preflight::ports;
@@ -170,19 +170,12 @@ async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
 }
 
 async fn not_taken_over() -> Problem {
-    let log = Tool::new("journalctl")
-        .args(["--unit", UNIT, "--lines", "8", "--no-pager", "--quiet"])
-        .args(["--output", "cat"])
-        .timeout(Duration::from_secs(10))
-        .run()
-        .await
-        .map(|output| output.stdout)
-        .unwrap_or_default();
+    let log = logs::unit_tail(UNIT, 8).await;
     Problem::new(
         "load-balancer-not-taken-over",
         "HAProxy does not run with the new configuration; the old one is back",
     )
     .at(UNIT)
-    .because(log.trim())
-    .next("journalctl -u haproxy; a port that something else uses is the usual reason")
+    .because(log.join("\n"))
+    .next("quorate logs NODE haproxy; a port that something else uses is the usual reason")
 }

@@ -50,5 +50,5 @@ fn unserved(serving: &Serving, seen: Result<Served, Problem>) -> Problem {
             served.info.serial
         )),
     };
-    problem.next("look at the server's log on the node, restart it if it does not come to it, and order again")
+    problem.next("see quorate logs NODE kube-apiserver (or etcd); restart the server if it does not reload its certificate, then run the command again")
 }

@@ -62,6 +62,8 @@ async fn reports_on_the_endpoints_that_the_coordinator_watches() {
             | FromAgent::Heartbeat(_)
             | FromAgent::Accepted(_)
             | FromAgent::Progress(_)
+            | FromAgent::LogReply(_)
+            | FromAgent::Features(_)
             | FromAgent::Goodbye(_) => None,
         })
         .await;

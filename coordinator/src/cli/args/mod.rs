@@ -4,6 +4,7 @@ mod certificates;
 mod cluster;
 mod drill;
 mod endpoint;
+mod logs;
 mod member;
 mod node;
 mod options;
@@ -17,6 +18,7 @@ pub use certificates::*;
 pub use cluster::*;
 pub use drill::*;
 pub use endpoint::*;
+pub use logs::*;
 pub use member::*;
 pub use node::*;
 pub use options::*;
@@ -103,6 +105,8 @@ pub enum Command {
     Status(StatusArgs),
     /// Run every health check, on every node
     Check(CheckArgs),
+    /// Print the log of the agent or of a cluster component on a node
+    Logs(LogsArgs),
     /// Snapshots of the clusters' etcd, kept on their members
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
@@ -214,6 +218,12 @@ mod tests {
             ("operation watch 01J --progress plain", true),
             ("operation cancel 01J --timeout 5m", true),
             ("operation cancel", false),
+            ("operation show 01J -o json", true),
+            ("logs cp1 kube-controller-manager -f --tail 0", true),
+            ("logs cp1 sshd", false),
+            ("logs cp1 --tail 5001", false),
+            ("logs cp1 etcd --previous --follow", false),
+            ("nodes --role control-plane", true),
             ("status prod -w", true),
             ("artifacts add", false),
             ("endpoint show", true),

@@ -33,6 +33,8 @@ pub struct LimitArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum NodeRole {
+    /// A control plane or an etcd member; also written control-plane
+    #[value(alias = "control-plane")]
     Member,
     Worker,
     LoadBalancer,

@@ -199,6 +199,13 @@ pub enum ProgressMode {
 pub enum OperationCommand {
     /// List operations
     List(OutputArgs),
+    /// Show an operation's steps, their times, and the causes of failed tries
+    Show {
+        /// As `quorate operation list` shows it
+        id: String,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Follow an operation to its end
     Watch {
         /// As `quorate operation list` shows it

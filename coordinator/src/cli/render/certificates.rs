@@ -3,7 +3,7 @@
 use super::lists::or_none;
 use super::{FEW, Show, count};
 use crate::cli::text::units::{ms, relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean};
+use crate::cli::text::{Column, Grid, Item, Look, Tone, clean, flat};
 use quorate_proto::v1::{NodeCertificate, ShowCertificatesResponse};
 
 /// Warnings below the table; the table has them all.
@@ -153,7 +153,7 @@ fn warning(one: &NodeCertificate, look: &Look) -> String {
     let info = one.certificate.clone().unwrap_or_default();
     let end = ms(info.not_after_unix);
     let what = match (&info.problem, one.state.as_str()) {
-        (Some(problem), _) => clean(&problem.what).into_owned(),
+        (Some(problem), _) => flat(&problem.what),
         (None, "ended") => format!("ended {}", relative(look.now_ms, end)),
         (None, "ends-soon") => format!("ends {}", relative(look.now_ms, end)),
         (None, other) => clean(other).into_owned(),
@@ -177,7 +177,7 @@ fn warning(one: &NodeCertificate, look: &Look) -> String {
     };
     if !next.is_empty() {
         let label = look.paint(Tone::Dim, "next: ");
-        out.push_str(&format!("    {label}{}\n", clean(next)));
+        out.push_str(&format!("    {label}{}\n", flat(next)));
     }
     out
 }

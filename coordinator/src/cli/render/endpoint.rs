@@ -4,7 +4,7 @@ use super::plan::short_list;
 use super::rotation::{address, from_to};
 use super::{Show, count};
 use crate::cli::text::units::{relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean};
+use crate::cli::text::{Column, Grid, Item, Look, Tone, clean, flat};
 use quorate_proto::v1::{EndpointCarrier, MemberNames, RotationInfo, ShowEndpointResponse};
 
 /// How an object of the cluster, which is on no node, is shown.
@@ -114,7 +114,7 @@ fn under_way(rotation: &RotationInfo, look: &Look) -> String {
         look.paint(Tone::Strong, clean(&rotation.stage)),
     );
     for reason in &rotation.waiting_on {
-        out.push_str(&format!("  waits for: {}\n", clean(reason)));
+        out.push_str(&format!("  waits for: {}\n", flat(reason)));
     }
     if !rotation.behind.is_empty() {
         let nodes = clean(&rotation.behind.join(", ")).into_owned();
@@ -219,7 +219,7 @@ fn left_to_you(all: &[EndpointCarrier], look: &Look) -> String {
         out.push_str(&format!(
             "{mark} {}  {place}: {value}\n    {next}{}\n",
             clean(&nodes),
-            clean(&one.next)
+            flat(&one.next)
         ));
     }
     if out.is_empty() {

@@ -13,10 +13,12 @@ pub mod recovery;
 pub mod removal;
 pub mod rotation;
 pub mod status;
+mod steps;
 #[cfg(test)]
 mod tests;
 
 use super::text::Look;
+use quorate_proto::v1::Distribution;
 use serde::Serialize;
 
 /// An answer that can be shown in every form.
@@ -42,4 +44,12 @@ pub fn counts<'a>(all: impl IntoIterator<Item = (usize, &'a str)>) -> String {
 /// `1 node`, `3 nodes`.
 pub fn count(number: usize, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
+}
+
+/// Roles as text for people. The API calls a control plane a member, as it does a node of an etcd cluster.
+fn roles(roles: &str, distribution: Distribution) -> String {
+    match distribution {
+        Distribution::Kubeadm => roles.replace("member", "control-plane"),
+        Distribution::Etcd | Distribution::Unspecified => roles.to_owned(),
+    }
 }

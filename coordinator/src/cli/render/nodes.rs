@@ -1,7 +1,7 @@
 //! `quorate nodes`.
 
 use super::lists::or_none;
-use super::{Show, counts};
+use super::{Show, counts, roles};
 use crate::cli::text::units::{bytes, duration, ms, relative, rfc3339};
 use crate::cli::text::{Column, Grid, Item, Look, Tone};
 use quorate_proto::v1::{ListNodesResponse, NodeInfo};
@@ -75,7 +75,7 @@ fn row(node: &NodeInfo, look: &Look) -> [Item; 21] {
         agent(node),
         relative(look.now_ms, node.last_seen_unix_ms).into(),
         (&node.cluster).into(),
-        (&node.roles).into(),
+        roles(&node.roles, node.distribution()).into(),
         (&node.zone).into(),
         address.into(),
         known(host.cpus > 0, host.cpus.to_string()).into(),

@@ -5,7 +5,7 @@ mod nodes;
 use super::Show;
 use super::plan::failures;
 use crate::cli::text::units::{bytes, ms, relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean, json};
+use crate::cli::text::{Column, Grid, Item, Look, Tone, clean, flat, json};
 use crate::spec::address::host_port;
 use quorate_proto::v1::{
     BackendState, CertificateStatus, ClusterStatus, EtcdRow, EtcdStatus, LoadBalancerStatus,
@@ -26,7 +26,7 @@ impl Show for StatusResponse {
             out.push_str(&format!(
                 "{} {}\n",
                 look.paint(Tone::Warn, "‼"),
-                clean(notice)
+                flat(notice)
             ));
         }
         if !self.notices.is_empty() {
@@ -82,11 +82,11 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, look: &Look) -> String {
         },
     );
     if !status.membership.is_empty() {
-        out.push_str(&format!("  membership: {}\n", clean(&status.membership)));
+        out.push_str(&format!("  membership: {}\n", flat(&status.membership)));
     }
     let waits = if look.wide { usize::MAX } else { WAITS_SHOWN };
     for reason in status.waiting_on.iter().take(waits) {
-        out.push_str(&format!("  waits for: {}\n", clean(reason)));
+        out.push_str(&format!("  waits for: {}\n", flat(reason)));
     }
     let more = status.waiting_on.len().saturating_sub(waits);
     if more > 0 {
@@ -125,7 +125,7 @@ fn own_certificates(status: &ClusterStatus, look: &Look) -> String {
 
 /// Each with what becomes of it.
 fn orphans(orphans: &[Problem]) -> String {
-    let line = |orphan: &Problem| format!("{}\n  {}\n", clean(&orphan.what), clean(&orphan.next));
+    let line = |orphan: &Problem| format!("{}\n  {}\n", flat(&orphan.what), flat(&orphan.next));
     orphans.iter().map(line).collect()
 }
 

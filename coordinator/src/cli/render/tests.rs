@@ -134,10 +134,10 @@ fn status_of_many_nodes_is_how_they_are_and_who_needs_care() {
         text.contains(
             "
   Nodes  5003: 1 failed, 1 join, 5001 ready; 1 without their agent
-  NAME   ROLES   ADDRESS    ZONE  AGENT      READY  PHASE   VERSION   DETAIL
-  w0017  worker  10.0.0.11  a     connected  yes    failed  v1.33.13  no space
-  w0007  worker  10.0.0.11  a     lost       yes    ready   v1.33.13  -
-  cp3    member  10.0.0.13  a     connected  no     join    v1.33.13  in sync in about 2 s
+  NAME   ROLES          ADDRESS    ZONE  AGENT      READY  PHASE   VERSION   DETAIL
+  w0017  worker         10.0.0.11  a     connected  yes    failed  v1.33.13  no space
+  w0007  worker         10.0.0.11  a     lost       yes    ready   v1.33.13  -
+  cp3    control-plane  10.0.0.13  a     connected  no     join    v1.33.13  in sync in about 2 s
 
   etcd "
         ),
@@ -173,10 +173,10 @@ prod  kubeadm v1.33.13  10.0.0.10:6443  degraded, tolerates no failure
   certificates: 2 of 31 not good: quorate certificates prod; first to end: api-server in 300d, etcd in 20d
 
   Nodes
-  NAME  ROLES   ADDRESS    ZONE  AGENT      READY  PHASE  VERSION   DETAIL
-  cp1   member  10.0.0.11  a     connected  yes    ready  v1.33.13  -
-  cp2   member  10.0.0.12  a     connected  yes    ready  v1.33.13  -
-  cp3   member  10.0.0.13  a     connected  no     join   v1.33.13  in sync in about 2 s
+  NAME  ROLES          ADDRESS    ZONE  AGENT      READY  PHASE  VERSION   DETAIL
+  cp1   control-plane  10.0.0.11  a     connected  yes    ready  v1.33.13  -
+  cp2   control-plane  10.0.0.12  a     connected  yes    ready  v1.33.13  -
+  cp3   control-plane  10.0.0.13  a     connected  no     join   v1.33.13  in sync in about 2 s
 
   etcd  2 of 2 voters healthy, quorum 2, learners 1
   NAME  ROLE     HEALTH   TERM  LAG  DB SIZE   ALARMS  VERSION  DETAIL
@@ -198,6 +198,28 @@ prod  kubeadm v1.33.13  10.0.0.10:6443  degraded, tolerates no failure
   cp2    apiserver  in 300d
 "
     );
+}
+
+#[test]
+fn failures_of_several_lines_are_joined_in_status() {
+    let mut status = samples::status();
+    let failure = "etcd exited\n  cause: no space";
+    status.clusters[0].nodes[0].detail = failure.into();
+    status.clusters[0].waiting_on = vec![failure.into()];
+    let text = status.table(&Look {
+        width: None,
+        ..LOOK
+    });
+    assert_eq!(text.matches("etcd exited; cause: no space").count(), 2);
+    assert!(!text.contains("\\n"), "{text}");
+}
+
+#[test]
+fn only_kubernetes_has_control_planes() {
+    let mut status = samples::status();
+    assert!(status.table(&LOOK).contains(" control-plane "));
+    status.clusters[0].set_distribution(Distribution::Etcd);
+    assert!(!status.table(&LOOK).contains("control-plane"));
 }
 
 #[test]
@@ -257,9 +279,9 @@ fn nodes() {
     assert_eq!(
         samples::nodes().table(&LOOK),
         "\
-NAME  AGENT      SEEN    CLUSTER  ROLES   ZONE  ADDRESS         CPUS  MEMORY  DISK FREE
-cp1   connected  4s ago  prod     member  a     10.0.0.11       2     4 GiB   31 GiB
-new   lost       never   -        -       -     192.0.2.2:4000  -     -       -
+NAME  AGENT      SEEN    CLUSTER  ROLES          ZONE  ADDRESS         CPUS  MEMORY  DISK FREE
+cp1   connected  4s ago  prod     control-plane  a     10.0.0.11       2     4 GiB   31 GiB
+new   lost       never   -        -              -     192.0.2.2:4000  -     -       -
 "
     );
     let wide = samples::nodes().table(&Look {

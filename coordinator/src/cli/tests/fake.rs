@@ -1,5 +1,6 @@
 //! An operator service that answers from samples and remembers what it was asked.
 
+mod diagnosis;
 mod nodes;
 mod plans;
 mod service;

@@ -4,6 +4,7 @@ mod applying;
 mod backup;
 mod calls;
 mod certificates;
+mod diagnosing;
 mod drill;
 mod endpoint;
 mod failing;

@@ -1,7 +1,7 @@
 //! Tables: columns two blanks apart, no lines. Where the terminal is narrow free text wraps, paths lose their
 //! beginning, and columns that can be spared go.
 
-use super::{Look, Tone, clean};
+use super::{Look, Tone, clean, flat};
 use comfy_table::{
     Attribute, Cell, Color, ColumnConstraint, ContentArrangement, Row, Table, presets,
 };
@@ -69,7 +69,10 @@ pub struct Item {
 
 impl Item {
     pub fn new(tone: Tone, text: impl AsRef<str>) -> Self {
-        let text = clean(text.as_ref());
+        let text = match text.as_ref() {
+            lines if lines.contains('\n') => flat(lines).into(),
+            line => clean(line),
+        };
         let text = if text.is_empty() { "-".into() } else { text };
         Item {
             text: text.into_owned(),

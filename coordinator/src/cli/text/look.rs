@@ -53,9 +53,8 @@ impl Tone {
     /// What the words of states mean, wherever they occur.
     pub fn of_state(state: &str) -> Tone {
         match state {
-            "healthy" | "done" | "ready" | "live" | "up" | "yes" | "connected" | "in-line" => {
-                Tone::Good
-            }
+            "healthy" | "done" | "succeeded" | "ready" | "live" | "up" | "yes" | "connected"
+            | "in-line" => Tone::Good,
             "degraded" | "forming" | "stopping" | "stopped" | "starting" | "unknown"
             | "running" | "syncing" | "waiting" | "expired" | "earlier" | "outside" => Tone::Warn,
             "unavailable" | "unhealthy" | "failed" | "revoked" | "lost" | "down" | "no"

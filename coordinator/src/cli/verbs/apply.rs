@@ -95,6 +95,10 @@ pub async fn operation(session: &Session<'_>, command: OperationCommand) -> Outc
             show(session.console, output.output, &answer)?;
             Ok(Exit::Ok)
         }
+        OperationCommand::Show { id, output } => {
+            super::diagnose::show_operation(session.console, &context, client, id, output.output)
+                .await
+        }
         OperationCommand::Watch { id, watch } => {
             follow(client, id, watch, watch::interrupt()).await
         }

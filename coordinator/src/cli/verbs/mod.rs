@@ -6,6 +6,7 @@ pub mod artifacts;
 pub mod backup;
 pub mod certificates;
 mod change;
+pub mod diagnose;
 pub mod drill;
 pub mod endpoint;
 pub mod health;

@@ -41,16 +41,24 @@ impl Changes {
 
 /// The same text with other numbers: seconds that remain are no news, nor is what has not changed at all.
 fn only_counts_down(before: &NodeProgress, now: &NodeProgress) -> bool {
-    let digitless =
-        |text: &str| -> String { text.chars().filter(|c| !c.is_ascii_digit()).collect() };
     let same = |node: &NodeProgress| {
         (
             node.phase.clone(),
-            digitless(&node.detail),
+            without_numbers(&node.detail),
             node.problem.clone(),
         )
     };
     same(before) == same(now)
+}
+
+/// Digits in names and addresses are kept: a wait for cp2 is not the wait for cp3.
+pub fn without_numbers(text: &str) -> String {
+    let is_number = |word: &&str| {
+        word.trim_matches(['(', ')', ',', ';'])
+            .parse::<f64>()
+            .is_ok()
+    };
+    text.split(' ').filter(|word| !is_number(word)).collect()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! is up. The operation itself goes on in any case.
 
 mod changes;
+mod lines;
 mod many;
 mod mirror;
 mod rows;
@@ -173,10 +174,7 @@ impl Follow<'_> {
             return Exit::Ok;
         }
         self.console.say(text.trim_end());
-        let cluster = clean(&operation.cluster);
-        self.console.note(format!(
-            "look closer: quorate status {cluster}; quorate check {cluster}"
-        ));
+        self.console.note(next_commands(operation));
         match &operation.problem {
             Some(problem) if exit::is_refusal(problem) => Exit::Refused,
             Some(_) | None => Exit::Failure,
@@ -188,6 +186,21 @@ impl Follow<'_> {
     }
 }
 
+/// The commands that say more about an operation that did not succeed.
+fn next_commands(operation: &OperationInfo) -> String {
+    // These problems list the nodes that failed or were waited for.
+    let about_nodes = |it: &&Problem| ["operation-failed", "operation-waited"].contains(&&*it.code);
+    let problem = operation.problem.as_ref().filter(about_nodes);
+    let node = problem.and_then(|it| it.r#where.split(", ").find(|name| !name.is_empty()));
+    let (id, cluster) = (clean(&operation.id), clean(&operation.cluster));
+    format!(
+        "steps and failed tries: quorate operation show {id}\n\
+         logs of a node:         quorate logs {} [COMPONENT]\n\
+         state of the cluster:   quorate status {cluster}; quorate check {cluster}",
+        clean(node.unwrap_or("NODE"))
+    )
+}
+
 fn ended_early() -> Failure {
     let what = "the coordinator keeps ending the watch before the operation ends";
     Failure::new(Exit::Unreachable, Problem::new("watch-ended", what))
@@ -195,4 +208,20 @@ fn ended_early() -> Failure {
 
 fn ended(event: OperationEvent) -> Option<OperationInfo> {
     event.operation.filter(is_over)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_points_to_its_steps_and_to_the_logs_of_its_node() {
+        let operation = OperationInfo {
+            problem: Some(Problem::new("operation-failed", "2 failed").at("cp2, cp3")),
+            ..crate::cli::samples::operation("failed")
+        };
+        let text = next_commands(&operation);
+        assert!(text.contains("quorate operation show 01k9\n"), "{text}");
+        assert!(text.contains("quorate logs cp2 [COMPONENT]\n"), "{text}");
+    }
 }

@@ -1,6 +1,7 @@
 //! Showing events: rows that redraw themselves on a terminal, one line a change elsewhere, or JSON.
 
 use super::changes::Changes;
+use super::lines::Lines;
 use super::many::Plain;
 use super::rows::{Row, State, rows};
 use crate::cli::args::ProgressMode;
@@ -11,7 +12,7 @@ use crate::cli::text::units::rfc3339;
 use crate::cli::text::{clean, flat, json};
 use crate::clock;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
-use quorate_proto::v1::{NodeProgress, OperationEvent, Problem};
+use quorate_proto::v1::{OperationEvent, Problem};
 use std::time::Duration;
 
 /// Redraws of the spinners.
@@ -26,7 +27,7 @@ pub struct View<'a> {
 
 enum Form {
     Live(Live),
-    Plain(Plain),
+    Plain(Plain, Lines),
     Json,
     /// Remarks only.
     Silent,
@@ -36,7 +37,9 @@ impl<'a> View<'a> {
     pub fn new(console: &'a Console, mode: ProgressMode) -> Self {
         let form = match mode {
             ProgressMode::Auto if console.live && !console.quiet => Form::Live(Live::new()),
-            ProgressMode::Auto | ProgressMode::Plain => Form::Plain(Plain::default()),
+            ProgressMode::Auto | ProgressMode::Plain => {
+                Form::Plain(Plain::default(), Lines::default())
+            }
             ProgressMode::Json => Form::Json,
         };
         View::of(console, form)
@@ -73,17 +76,15 @@ impl<'a> View<'a> {
                 live.head(event);
                 live.draw(&rows(self.changes.nodes(), &self.console.err_look()));
             }
-            Form::Plain(plain) => {
+            Form::Plain(plain, lines) => {
                 let nodes = self.changes.nodes();
-                if Plain::is_for(nodes.len()) {
-                    let last = event.operation.as_ref().is_some_and(is_over);
-                    for line in plain.lines(nodes, last, now) {
-                        self.console.note(format!("{}  {line}", rfc3339(now)));
-                    }
-                } else {
-                    for node in &changed {
-                        self.console.note(change_line(node, now));
-                    }
+                let operation = event.operation.as_ref();
+                let lines = match Plain::is_for(nodes.len()) {
+                    true => plain.lines(nodes, operation.is_some_and(is_over), now),
+                    false => lines.of(operation.map_or("", |it| &it.cluster), &changed),
+                };
+                for line in lines {
+                    self.console.note(format!("{}  {line}", rfc3339(now)));
                 }
                 if self.console.verbose && !event.line.is_empty() {
                     self.console
@@ -104,27 +105,13 @@ impl<'a> View<'a> {
     pub fn say(&self, text: &str) {
         match &self.form {
             Form::Live(live) => live.say(text),
-            Form::Plain(_) | Form::Json | Form::Silent => self.console.note(text),
+            Form::Plain(..) | Form::Json | Form::Silent => self.console.note(text),
         }
     }
 }
 
 fn log_line(event: &OperationEvent) -> String {
     format!("{}: {}", clean(&event.line_node), flat(&event.line))
-}
-
-fn change_line(node: &NodeProgress, now_ms: i64) -> String {
-    let detail = match &node.problem {
-        Some(problem) => flat(&problem.what),
-        None => flat(&node.detail),
-    };
-    let line = format!(
-        "{}  {}  {}  {detail}",
-        rfc3339(now_ms),
-        clean(&node.node),
-        clean(&node.phase)
-    );
-    line.trim_end().to_owned()
 }
 
 /// The rows of [`rows`] under a headline.
@@ -227,20 +214,6 @@ mod tests {
         for state in [State::Failed, State::Working, State::Waiting, State::Ready] {
             assert!(ProgressStyle::with_template(template(state)).is_ok());
         }
-    }
-
-    #[test]
-    fn plain_lines() {
-        let node = NodeProgress {
-            node: "cp2".into(),
-            phase: "join".into(),
-            detail: "waits for cp1\x1b[K".into(),
-            problem: None,
-        };
-        assert_eq!(
-            change_line(&node, 1_795_225_380_000),
-            "2026-11-21T01:43:00Z  cp2  join  waits for cp1\\u{1b}[K"
-        );
     }
 
     #[test]

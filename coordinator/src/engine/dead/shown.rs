@@ -53,7 +53,7 @@ pub fn findings(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -
             .at(node.clone())
             .because("the coordinator did not answer it and its lease could not be renewed, so that others may run them (deadNodes.policy)")
             .next(format!(
-                "none if it is back in a moment; else look whether it reaches the API: on {node}: journalctl -u quorate-agent"
+                "none if it is back in a moment; otherwise check whether it reaches the API server: quorate logs {node}"
             ))
     });
     out.chain(stopped).collect()

@@ -195,7 +195,9 @@ fn next_step(cluster: &str, node: &str, certificate: &CertificateInfo) -> String
     } else if node == COORDINATOR {
         "it renews itself: journalctl -u quorate-coordinator says why it did not".to_owned()
     } else {
-        format!("on {node}: it renews itself; systemctl status kubelet quorate-agent")
+        format!(
+            "it renews itself; if it does not: quorate logs {node} kubelet; quorate logs {node} agent"
+        )
     }
 }
 

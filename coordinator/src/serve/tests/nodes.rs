@@ -99,7 +99,7 @@ async fn a_node_is_out_though_the_caller_left_during_the_commit() {
             expires: std::time::SystemTime::now(),
         })),
     });
-    let service = OperatorService::new(bench.daemon.parts.clone());
+    let service = OperatorService::new(bench.daemon.parts.clone(), Default::default());
     tokio::select! {
         biased;
         _ = service.revoke_node(request) => panic!("it was not cut short"),

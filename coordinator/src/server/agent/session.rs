@@ -87,6 +87,8 @@ fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Resu
             | Theirs::Accepted(_)
             | Theirs::Progress(_)
             | Theirs::Done(_)
+            | Theirs::LogReply(_)
+            | Theirs::Features(_)
             | Theirs::Goodbye(_),
         )
         | None => Err(Problem::new(
@@ -185,6 +187,8 @@ async fn receive(parts: &Parts, session: &Session, message: Theirs) {
         Theirs::Accepted(accepted) => METERS.order_accepted(&accepted.id),
         Theirs::Progress(progress) => parts.sessions.progress(session, progress),
         Theirs::Done(done) => parts.sessions.done(session, done).await,
+        Theirs::Features(features) => parts.sessions.features(session, features),
+        Theirs::LogReply(reply) => parts.sessions.log_reply(session, *reply),
         Theirs::Hello(_) => tracing::warn!(node = session.node.name, "a second hello"),
         Theirs::Goodbye(_) => {}
     }

@@ -102,6 +102,7 @@ fn info(parts: &Parts, home: Option<&Home>, node: NodeRecord) -> NodeInfo {
         cluster: home.cluster,
         roles: home.roles,
         zone: home.zone,
+        distribution: home.distribution.into(),
         certificate_expires_unix: node.certificate_expires_unix,
         revoked: node.revoked_unix.is_some(),
         ..NodeInfo::default()

@@ -176,7 +176,14 @@ async fn upwards(mut agent: Streaming<AgentMessage>, up: Sender<AgentMessage>, p
                 true
             }
             Some(Ours::Accepted(_) | Ours::Progress(_)) => true,
-            Some(Ours::Hello(_) | Ours::Report(_) | Ours::Heartbeat(_) | Ours::Goodbye(_))
+            Some(
+                Ours::Hello(_)
+                | Ours::Report(_)
+                | Ours::Heartbeat(_)
+                | Ours::LogReply(_)
+                | Ours::Features(_)
+                | Ours::Goodbye(_),
+            )
             | None => false,
         };
         if twice && up.send(message.clone()).await.is_err() {

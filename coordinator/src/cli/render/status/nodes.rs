@@ -1,7 +1,7 @@
 //! A cluster's nodes.
 
 use super::indented;
-use crate::cli::render::{FEW, counts};
+use crate::cli::render::{FEW, counts, roles};
 use crate::cli::text::units::relative;
 use crate::cli::text::{Column, Grid, Item, Look, Tone, clean};
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
@@ -14,7 +14,7 @@ const UNWELL_SHOWN: usize = 20;
 /// All of a few. Of many how they are, and those that are not as they should be.
 pub fn shown(status: &ClusterStatus, look: &Look) -> (String, String) {
     if look.wide || status.nodes.len() <= FEW {
-        return (String::new(), node_table(&status.nodes, look));
+        return (String::new(), node_table(status, &status.nodes, look));
     }
     let mut phases: BTreeMap<&str, usize> = BTreeMap::new();
     for node in &status.nodes {
@@ -32,7 +32,7 @@ pub fn shown(status: &ClusterStatus, look: &Look) -> (String, String) {
     unwell.sort_by_key(|node| Reverse(trouble(node)));
     let more = unwell.len().saturating_sub(UNWELL_SHOWN);
     unwell.truncate(UNWELL_SHOWN);
-    let mut table = node_table(&unwell, look);
+    let mut table = node_table(status, &unwell, look);
     if more > 0 {
         table.push_str(&format!("and {more} more that are not ready: -o wide\n"));
     }
@@ -50,7 +50,7 @@ fn trouble(node: &ClusterNodeStatus) -> u8 {
     }
 }
 
-fn node_table(nodes: &[ClusterNodeStatus], look: &Look) -> String {
+fn node_table(status: &ClusterStatus, nodes: &[ClusterNodeStatus], look: &Look) -> String {
     const COLUMNS: &[Column] = &[
         Column::new("NAME"),
         Column::new("ROLES"),
@@ -66,7 +66,7 @@ fn node_table(nodes: &[ClusterNodeStatus], look: &Look) -> String {
     for node in nodes {
         grid.row([
             (&node.name).into(),
-            (&node.roles).into(),
+            roles(&node.roles, status.distribution()).into(),
             (&node.address).into(),
             (&node.zone).into(),
             agent(node, look),

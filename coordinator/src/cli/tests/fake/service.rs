@@ -1,6 +1,6 @@
 //! How each call is answered.
 
-use super::{Answer, Fake, nodes, ok, plans};
+use super::{Answer, Fake, diagnosis, nodes, ok, plans};
 use crate::cli::samples;
 use prost::Message;
 use quorate_proto::v1::add_artifact_request::Part;
@@ -13,6 +13,23 @@ use tonic::{Code, Request, Status, Streaming};
 
 #[tonic::async_trait]
 impl Operator for Fake {
+    type ReadLogsStream = tokio_stream::Iter<std::vec::IntoIter<Result<LogPage, Status>>>;
+
+    async fn read_logs(&self, request: Request<ReadLogsRequest>) -> Answer<Self::ReadLogsStream> {
+        let request = request.into_inner();
+        let (node, component) = (&request.node, request.component());
+        self.changing(format!("logs {node} {component:?} {}", request.tail))?;
+        ok(tokio_stream::iter(diagnosis::pages(&request)))
+    }
+
+    async fn show_operation(
+        &self,
+        _: Request<ShowOperationRequest>,
+    ) -> Answer<ShowOperationResponse> {
+        self.changing("show-operation")?;
+        ok(diagnosis::operation())
+    }
+
     async fn create_token(
         &self,
         request: Request<CreateTokenRequest>,

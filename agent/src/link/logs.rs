@@ -1,0 +1,141 @@
+//! Answers the coordinator's log queries. A query is not an order: it is not journaled and does not wait for running orders.
+
+use crate::host::logs::{self, Attempt, Container, Page, Range, Unit};
+use crate::host::service;
+use crate::link::outbox::Outbox;
+use crate::paths::Paths;
+use quorate_proto::v1::{LogComponent, LogLine, LogPage, LogQuery, LogReply, Problem};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// Queries that are read at the same time. The coordinator has no more readers than this for all nodes.
+static READERS: Semaphore = Semaphore::const_new(quorate_proto::limits::LOG_READERS);
+
+enum Source {
+    Journal(Unit<'static>),
+    Pod(&'static str),
+}
+
+pub fn answer(paths: Paths, outbox: Arc<Outbox>, query: LogQuery) {
+    let permit = READERS.try_acquire();
+    tokio::spawn(async move {
+        let page = match &permit {
+            Ok(_) => read(paths, &query).await,
+            Err(_) => Err(
+                Problem::new("exhausted-logs", "the agent is reading too many logs")
+                    .next("try again in a few seconds"),
+            ),
+        };
+        outbox.logs(LogReply {
+            id: query.id,
+            problem: page.as_ref().err().cloned(),
+            page: page.ok().map(wire),
+        });
+    });
+}
+
+async fn read(paths: Paths, query: &LogQuery) -> Result<Page, Problem> {
+    let unit = match source(&paths, query)? {
+        Source::Pod(name) => return read_pod(paths, name, query.clone()).await,
+        Source::Journal(unit) => unit,
+    };
+    if query.previous {
+        return Err(Problem::new(
+            "invalid-logs",
+            "--previous applies to containers, and this component is a systemd service",
+        )
+        .next("use --tail to see earlier runs of the service"));
+    }
+    let page = logs::journal(unit, range(query)).await?;
+    if let Unit::Named(name) = unit
+        && page.cursor.is_empty()
+        && service::property(name, "LoadState").await? == "not-found"
+    {
+        return Err(absent(format!("{name} is not installed on this node")));
+    }
+    Ok(page)
+}
+
+async fn read_pod(paths: Paths, name: &'static str, query: LogQuery) -> Result<Page, Problem> {
+    let read = move || {
+        let attempt = match query.previous {
+            true => Attempt::Previous,
+            false => Attempt::Newest,
+        };
+        match logs::container(&paths, Container::system(name), attempt, range(&query)) {
+            Err(problem) if problem.code != "log-absent" => Err(problem),
+            // The pod that is being followed was removed, and its replacement has not started yet.
+            Err(_) if !query.cursor.is_empty() => Ok(Page {
+                cursor: query.cursor,
+                ..Page::default()
+            }),
+            Err(problem) if query.previous => {
+                Err(problem.because("the container has not restarted on this node"))
+            }
+            Err(_) => Err(absent(format!("{name} has no container log on this node"))
+                .next("if it should run here, the kubelet says why it does not: quorate logs NODE kubelet")),
+            Ok(page) => Ok(page),
+        }
+    };
+    let read = tokio::task::spawn_blocking(read).await;
+    read.unwrap_or_else(|error| Err(Problem::new("agent-bug", error.to_string())))
+}
+
+fn source(paths: &Paths, query: &LogQuery) -> Result<Source, Problem> {
+    let service = |name| Source::Journal(Unit::Named(name));
+    Ok(match query.component() {
+        LogComponent::Agent => Source::Journal(Unit::Agent),
+        LogComponent::Kubelet => service("kubelet.service"),
+        LogComponent::Containerd => service("containerd.service"),
+        LogComponent::Haproxy => service("haproxy.service"),
+        LogComponent::Etcd if etcd_is_a_pod(paths, &query.cursor) => Source::Pod("etcd"),
+        LogComponent::Etcd => service("etcd.service"),
+        LogComponent::KubeApiserver => Source::Pod("kube-apiserver"),
+        LogComponent::KubeControllerManager => Source::Pod("kube-controller-manager"),
+        LogComponent::KubeScheduler => Source::Pod("kube-scheduler"),
+        LogComponent::KubeProxy => Source::Pod("kube-proxy"),
+        LogComponent::Unspecified => {
+            return Err(
+                Problem::new("agent-too-old", "the agent does not know this component")
+                    .next("upgrade the quorate-agent package on the node"),
+            );
+        }
+    })
+}
+
+/// A node can have logs from an earlier cluster of the other distribution, so its present files decide first.
+fn etcd_is_a_pod(paths: &Paths, cursor: &str) -> bool {
+    if !cursor.is_empty() {
+        // Cursors of the journal start with a letter.
+        return cursor.starts_with(|first: char| first.is_ascii_digit());
+    }
+    let etcd = Container::system("etcd");
+    paths.kubernetes().join("pki/etcd").exists()
+        || (!paths.etcd_pki().exists()
+            && logs::container(paths, etcd, Attempt::Newest, Range::After("")).is_ok())
+}
+
+fn range(query: &LogQuery) -> Range<'_> {
+    match query.cursor.as_str() {
+        "" => Range::Last(query.tail as usize),
+        cursor => Range::After(cursor),
+    }
+}
+
+fn absent(what: String) -> Problem {
+    Problem::new("log-absent", what)
+        .because("the node's role does not include this component, or it has not been started yet")
+        .next("quorate nodes shows the role of each node")
+}
+
+fn wire(page: Page) -> LogPage {
+    let lines = page.lines.into_iter().map(|line| LogLine {
+        unix_ms: line.unix_ms,
+        text: line.text,
+    });
+    LogPage {
+        lines: lines.collect(),
+        cursor: page.cursor,
+        truncated: page.truncated,
+    }
+}

@@ -1,0 +1,60 @@
+//! The arguments of `quorate logs`.
+
+use clap::{Args, ValueEnum};
+use quorate_proto::limits::LOG_LINES;
+use quorate_proto::v1::LogComponent;
+
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    /// The node, as `quorate nodes` shows it
+    pub node: String,
+    /// The component whose log to print
+    #[arg(value_enum, default_value_t)]
+    pub component: Component,
+    /// Keep printing new lines until interrupted
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Number of recent lines to print, at most 5000
+    #[arg(
+        long,
+        short = 'n',
+        value_name = "N",
+        default_value_t = 200,
+        value_parser = clap::value_parser!(u32).range(..=i64::from(LOG_LINES))
+    )]
+    pub tail: u32,
+    /// Print the log of the container's run before its last restart
+    #[arg(short, long, conflicts_with = "follow")]
+    pub previous: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Component {
+    #[default]
+    #[value(alias = "quorate-agent")]
+    Agent,
+    Kubelet,
+    Containerd,
+    Etcd,
+    KubeApiserver,
+    KubeControllerManager,
+    KubeScheduler,
+    KubeProxy,
+    Haproxy,
+}
+
+impl From<Component> for LogComponent {
+    fn from(component: Component) -> Self {
+        match component {
+            Component::Agent => LogComponent::Agent,
+            Component::Kubelet => LogComponent::Kubelet,
+            Component::Containerd => LogComponent::Containerd,
+            Component::Etcd => LogComponent::Etcd,
+            Component::KubeApiserver => LogComponent::KubeApiserver,
+            Component::KubeControllerManager => LogComponent::KubeControllerManager,
+            Component::KubeScheduler => LogComponent::KubeScheduler,
+            Component::KubeProxy => LogComponent::KubeProxy,
+            Component::Haproxy => LogComponent::Haproxy,
+        }
+    }
+}

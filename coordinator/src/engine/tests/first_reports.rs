@@ -1,0 +1,32 @@
+//! What watchers are told before idle agents have started to report faster.
+
+use super::*;
+use quorate_proto::v1::WatchOperationRequest;
+use tokio_stream::StreamExt;
+
+#[tokio::test(start_paused = true)]
+async fn a_connected_node_is_not_called_disconnected() {
+    let world = World::new(&["n1"]);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let idle = |idle| {
+        let mut state = world.state();
+        let node = state.nodes.get_mut("n1").expect("a node");
+        (node.muted, node.lingers) = (idle, idle);
+    };
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    idle(true);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let (id, _) = apply(&engine, file(1, false)).await.expect("applied");
+    let request = WatchOperationRequest { id, changes: true };
+    let events = engine.watch_operation("admin/test", request).await;
+    let events = events.expect("watched").collect::<Vec<_>>();
+    let (events, ()) = tokio::join!(events, async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        idle(false);
+    });
+    let nodes = events.into_iter().flat_map(|it| it.expect("event").nodes);
+    let nodes: Vec<_> = nodes.collect();
+    assert_eq!(nodes.last().expect("progress").phase, "ready");
+    let is_true = |detail: &str| !detail.contains("not connected");
+    assert!(nodes.iter().all(|it| is_true(&it.detail)), "{nodes:?}");
+}

@@ -1,0 +1,99 @@
+//! Logs on their way from an agent to an operator.
+
+use super::bench::*;
+use crate::server::problem;
+use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::coordinator_message::Message as ToAgent;
+use quorate_proto::v1::*;
+
+fn request(node: &str, follow: bool) -> ReadLogsRequest {
+    ReadLogsRequest {
+        node: node.to_owned(),
+        component: LogComponent::KubeApiserver.into(),
+        tail: u32::MAX,
+        follow,
+        ..ReadLogsRequest::default()
+    }
+}
+
+async fn connect(bench: &Bench, node: &TestNode, logs: bool) -> TestSession {
+    let session = node.session().await;
+    if logs {
+        session.say(FromAgent::Features(Features { logs })).await;
+    }
+    let report = NodeReport {
+        host: Some(HostFacts::default()),
+        ..NodeReport::default()
+    };
+    session.say(FromAgent::Report(Box::new(report))).await;
+    until(|| async { bench.listed("n1").await.host.is_some() }).await;
+    session
+}
+
+/// Answers the next query with one line, whose text is also the cursor.
+async fn reply(session: &mut TestSession, text: &str) -> LogQuery {
+    let query = loop {
+        if let ToAgent::LogQuery(query) = session.next().await.unwrap() {
+            break query;
+        }
+    };
+    let line = LogLine {
+        unix_ms: 1,
+        text: text.to_owned(),
+    };
+    let reply = LogReply {
+        id: query.id,
+        page: Some(LogPage {
+            lines: vec![line],
+            cursor: text.to_owned(),
+            truncated: false,
+        }),
+        problem: None,
+    };
+    session.say(FromAgent::LogReply(Box::new(reply))).await;
+    query
+}
+
+#[tokio::test]
+async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
+    let bench = Bench::new().await;
+    let node = bench.node("n1").await;
+    let mut session = connect(&bench, &node, true).await;
+    let mut operator = bench.operator(&bench.user("otto", "operator").await).await;
+    let call = operator.read_logs(request("n1", true));
+    let (pages, query) = tokio::join!(call, reply(&mut session, "one"));
+    assert_eq!(query.tail, quorate_proto::limits::LOG_LINES);
+    let mut pages = pages.unwrap().into_inner();
+    assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "one");
+
+    drop(session);
+    let mut session = connect(&bench, &node, true).await;
+    assert_eq!(reply(&mut session, "two").await.cursor, "one");
+    assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "two");
+
+    let mut admin = bench.operator(&bench.admin).await;
+    let audit = admin.list_audit(ListAuditRequest::default()).await.unwrap();
+    let mut audit = audit.into_inner().entries;
+    audit.retain(|entry| entry.what == "logs");
+    let audit: Vec<_> = audit.iter().map(|it| (&*it.who, &*it.detail)).collect();
+    assert_eq!(audit, [("operator/otto", "kube-apiserver of n1, followed")]);
+    let name = "otto".to_owned();
+    admin.revoke_user(RevokeUserRequest { name }).await.unwrap();
+    let ended = problem(&pages.message().await.unwrap_err());
+    assert_eq!(ended.code, "unauthenticated-certificate");
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_send_logs_is_named_with_the_reason() {
+    let bench = Bench::new().await;
+    let admin = bench.operator(&bench.admin).await;
+    let code = async || {
+        let mut admin = admin.clone();
+        problem(&admin.read_logs(request("n1", false)).await.unwrap_err()).code
+    };
+    assert_eq!(code().await, "missing-node");
+    let node = bench.node("n1").await;
+    assert_eq!(code().await, "agent-away");
+    let _session = connect(&bench, &node, false).await;
+    assert_eq!(code().await, "agent-too-old");
+}

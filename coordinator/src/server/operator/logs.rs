@@ -1,0 +1,207 @@
+//! Streams a node's log to an operator. The coordinator asks the agent for one page at a time and stores nothing.
+
+use crate::clock;
+use crate::server::status::to_status;
+use crate::server::{Caller, Parts};
+use crate::store::{Key, Transaction};
+use quorate_proto::limits::{LOG_LINES, LOG_READERS};
+use quorate_proto::v1::{LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+/// Longer than the agent waits for journalctl, and shorter than the command line waits for the coordinator.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(25);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a log is followed without a reply. Agents reconnect when they are upgraded and when their session expires.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Cursors of the journal are about 130 bytes long.
+const MAX_CURSOR_BYTES: usize = 512;
+/// The code of the failures that end when the agent reconnects.
+const AWAY: &str = "agent-away";
+
+pub type Pages = ReceiverStream<Result<LogPage, Status>>;
+
+pub struct LogReaders {
+    places: Arc<Semaphore>,
+    shutdown: CancellationToken,
+}
+
+struct Reader {
+    parts: Parts,
+    caller: Arc<Caller>,
+    node: String,
+    query: LogQuery,
+}
+
+impl LogReaders {
+    pub fn new(shutdown: CancellationToken) -> Self {
+        LogReaders {
+            places: Arc::new(Semaphore::new(LOG_READERS)),
+            shutdown,
+        }
+    }
+
+    pub async fn read(
+        &self,
+        parts: &Parts,
+        caller: Arc<Caller>,
+        request: ReadLogsRequest,
+    ) -> Result<Pages, Problem> {
+        validate(parts, &request)?;
+        let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
+            let what = format!("{LOG_READERS} logs are being read already");
+            Problem::new("exhausted-logs", what).next("stop a `quorate logs -f` that is not needed")
+        })?;
+        let who = caller.identity.to_string();
+        let audit = Transaction::new().audit(&who, "logs", audit_detail(&request));
+        parts.store.commit(audit).await?;
+        let mut reader = Reader {
+            parts: parts.clone(),
+            caller,
+            node: request.node,
+            query: LogQuery {
+                id: 0,
+                component: request.component,
+                tail: request.tail.min(LOG_LINES),
+                previous: request.previous,
+                cursor: request.cursor,
+            },
+        };
+        // A reader that resumes after a restart of the coordinator can be back before the agent is.
+        let resumes = request.follow && !reader.query.cursor.is_empty();
+        let first = match resumes {
+            true => LogPage {
+                cursor: reader.query.cursor.clone(),
+                ..LogPage::default()
+            },
+            false => reader.page().await?,
+        };
+        let (sender, pages) = mpsc::channel(1);
+        // The channel is empty and its receiver is held here.
+        let _ = sender.try_send(Ok(first));
+        if request.follow {
+            let shutdown = self.shutdown.clone();
+            tokio::spawn(async move {
+                let _place = place;
+                let problem = tokio::select! {
+                    problem = reader.follow(&sender) => problem,
+                    () = shutdown.cancelled() => stopping(),
+                    () = sender.closed() => return,
+                };
+                let _ = sender.send(Err(to_status(problem))).await;
+            });
+        }
+        Ok(ReceiverStream::new(pages))
+    }
+}
+
+impl Reader {
+    /// Returns the reason why it cannot continue.
+    async fn follow(&mut self, to: &mpsc::Sender<Result<LogPage, Status>>) -> Problem {
+        // If the log was empty there is no cursor, and everything in it is new.
+        self.query.tail = LOG_LINES;
+        let mut answered = Instant::now();
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let Caller {
+                identity,
+                serial,
+                expires,
+            } = &*self.caller;
+            if *expires <= clock::now() || self.parts.authority.is_denied(identity, serial) {
+                let what = "your certificate has expired or was revoked";
+                return Problem::new("unauthenticated-certificate", what);
+            }
+            match self.page().await {
+                Ok(page) => {
+                    if !page.lines.is_empty() {
+                        // The caller of this function notices a reader that has left.
+                        let _ = to.send(Ok(page)).await;
+                    }
+                    answered = Instant::now();
+                }
+                Err(problem) if problem.code == AWAY && answered.elapsed() < RECONNECT_TIMEOUT => {}
+                Err(problem) => return problem,
+            }
+        }
+    }
+
+    async fn page(&mut self) -> Result<LogPage, Problem> {
+        let (node, sessions) = (&self.node, &self.parts.sessions);
+        let too_old = sessions.look(node, |view| {
+            view.connected && view.report.is_some() && !view.reads_logs
+        });
+        if too_old == Some(true) {
+            let what = format!("the agent of {node} is too old to send logs");
+            return Err(Problem::new("agent-too-old", what)
+                .next(format!("upgrade the quorate-agent package on {node}")));
+        }
+        let reply = sessions
+            .query_logs(node, self.query.clone())
+            .map_err(|error| away(node, error.to_string()))?;
+        let reply = match timeout(REPLY_TIMEOUT, reply).await {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(_)) => return Err(away(node, "the node disconnected".to_owned())),
+            Err(_) => {
+                let seconds = REPLY_TIMEOUT.as_secs();
+                return Err(away(node, format!("it did not answer within {seconds} s")));
+            }
+        };
+        if let Some(problem) = reply.problem {
+            let named = format!("quorate logs {node}");
+            let next = problem.next.replace("quorate logs NODE", &named);
+            return Err(problem.at(node).next(next));
+        }
+        let page = reply.page.unwrap_or_default();
+        self.query.cursor.clone_from(&page.cursor);
+        Ok(page)
+    }
+}
+
+fn validate(parts: &Parts, request: &ReadLogsRequest) -> Result<(), Problem> {
+    let enrolled = parts.store.revision_of(&Key::node_name(&request.node));
+    if enrolled.is_none() {
+        let name: String = request.node.chars().take(80).collect();
+        return Err(
+            Problem::new("missing-node", format!("there is no node {name:?}"))
+                .next("quorate nodes lists the enrolled nodes"),
+        );
+    }
+    if request.component() == LogComponent::Unspecified {
+        return Err(Problem::new(
+            "invalid-logs",
+            "the coordinator does not know this component",
+        )
+        .next("install the same version of quorate on both sides"));
+    }
+    let cursor = &request.cursor;
+    if cursor.len() > MAX_CURSOR_BYTES || !cursor.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(Problem::new("invalid-logs", "the cursor is not valid"));
+    }
+    Ok(())
+}
+
+fn audit_detail(request: &ReadLogsRequest) -> String {
+    let component = request.component().as_str_name();
+    let component = component.trim_start_matches("LOG_COMPONENT_");
+    let component = component.to_ascii_lowercase().replace('_', "-");
+    let follow = if request.follow { ", followed" } else { "" };
+    format!("{component} of {}{follow}", request.node)
+}
+
+fn away(node: &str, cause: String) -> Problem {
+    Problem::new(AWAY, format!("cannot reach the agent of {node}"))
+        .because(cause)
+        .next(format!(
+            "check that the machine is up; then, on {node}: systemctl status quorate-agent"
+        ))
+}
+
+fn stopping() -> Problem {
+    Problem::new("unavailable-coordinator", "the coordinator is stopping")
+}

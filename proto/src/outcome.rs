@@ -1,0 +1,43 @@
+//! The result of an order as the logs of agent and coordinator state it.
+
+use crate::v1::{OrderResult, OrderStatus, Problem};
+
+/// Characters of a reason in a log line.
+const MAX_REASON: usize = 600;
+
+impl OrderResult {
+    pub fn outcome(&self) -> &'static str {
+        match self.status() {
+            OrderStatus::Unspecified => "unknown",
+            OrderStatus::Succeeded => "succeeded",
+            OrderStatus::Failed => "failed",
+            OrderStatus::Refused => "refused",
+            OrderStatus::Interrupted => "interrupted",
+        }
+    }
+}
+
+impl Problem {
+    /// The code, the failure and its cause in one bounded line.
+    pub fn reason(&self) -> String {
+        let mut text = format!("{}: {}", self.code, self.what);
+        if !self.cause.is_empty() {
+            text = format!("{text}: {}", self.cause);
+        }
+        let words: Vec<&str> = text.split_whitespace().collect();
+        words.join(" ").chars().take(MAX_REASON).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_is_one_bounded_line() {
+        let problem = Problem::new("crash", "etcd exited").because("first\n  second");
+        assert_eq!(problem.reason(), "crash: etcd exited: first second");
+        let long = problem.because("ü".repeat(5_000)).reason();
+        assert_eq!(long.chars().count(), MAX_REASON);
+    }
+}
