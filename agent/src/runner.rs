@@ -203,8 +203,9 @@ impl Runner {
         });
     }
 
-    fn refuse(&self, id: String, problem: Problem) {
-        tracing::warn!(order = id, %problem, "order refused");
+    fn refuse(&self, id: String, kind: &str, problem: Problem) {
+        let reason = problem.reason();
+        tracing::warn!(order = %id, %kind, outcome = %"refused", reason, "order refused");
         self.outbox.done(OrderDone {
             result: Some(OrderResult {
                 id,
@@ -216,16 +217,20 @@ impl Runner {
         });
     }
 
-    fn writes_objects(&self, id: &str) -> bool {
-        let entry = self.book().journal.get(id).ok().flatten();
-        let action = entry.and_then(|entry| entry.order.action);
-        action.is_some_and(|action| action.writes_objects())
-    }
-
     fn finish(&self, result: OrderResult, material: Option<JoinMaterial>) {
         let id = result.id.clone();
-        tracing::info!(order = id, status = result.status, "order finished");
-        if self.writes_objects(&id) {
+        let entry = self.book().journal.get(&id).ok().flatten();
+        let order = entry.map(|entry| entry.order).unwrap_or_default();
+        tracing::info!(
+            order = %id,
+            operation = %order.operation,
+            kind = %kind_of(&order),
+            outcome = %result.outcome(),
+            duration_ms = result.duration_ms,
+            reason = result.problem.as_ref().map(Problem::reason),
+            "order finished"
+        );
+        if order.action.is_some_and(|action| action.writes_objects()) {
             self.wrote_objects.store(true, Ordering::Relaxed);
         }
         if let Err(problem) = self.book().journal.finish(result.clone()) {
@@ -277,8 +282,9 @@ impl Handler for Runner {
             return;
         };
         let id = order.id.clone();
+        let kind = kind_of(&order);
         if let Err(problem) = self.receive(order, &delivery.sealed) {
-            self.refuse(id, problem);
+            self.refuse(id, kind, problem);
         }
     }
 
@@ -316,6 +322,10 @@ impl Handler for Runner {
     fn isolation(&self, told: &v1::Isolation) {
         self.settings.isolation.take(told);
     }
+}
+
+fn kind_of(order: &Order) -> &'static str {
+    order.action.as_ref().map_or("unknown", |it| it.kind())
 }
 
 fn load_fence(paths: &Paths) -> Result<Fence, Problem> {

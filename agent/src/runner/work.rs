@@ -105,7 +105,8 @@ async fn run(runner: &Runner, launcher: &dyn Launcher, id: &str) {
                 order: entry.order,
                 unit,
             };
-            tracing::info!(order = id, unit = job.unit, "order starts");
+            let (operation, kind) = (&job.order.operation, super::kind_of(&job.order));
+            tracing::info!(order = %id, %operation, %kind, "order started");
             launcher.run(&job).await
         }
         Err(problem) => Ending::NotStarted(problem),
