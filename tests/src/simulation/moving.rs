@@ -46,9 +46,14 @@ impl World {
         }
     }
 
+    /// Whether the restored coordinator is the one in charge.
+    pub fn was_restored(&self) -> bool {
+        *self.in_charge.borrow() == Some(1)
+    }
+
     /// The machine enrols anew, with the coordinator in charge: one that was left behind has never heard of that identity.
     pub fn reinstall(&self, name: &str) {
-        let has_moved = *self.in_charge.borrow() == Some(1);
+        let has_moved = self.was_restored();
         if let Some(machine) = self.lock().machines.get_mut(name) {
             machine.lose_disk();
             if has_moved {

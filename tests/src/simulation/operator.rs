@@ -92,6 +92,14 @@ impl Wish {
                         restart_as_advised(world, &problem.next);
                         return Err(problem);
                     }
+                    // The old coordinator has gone back to the snapshot, and has reset the nodes that hold it.
+                    Err(problem)
+                        if problem.code == "missing-snapshot"
+                            && world.was_restored()
+                            && world.are_out(gone) =>
+                    {
+                        return take_out(engine, world, gone).await;
+                    }
                     // The old coordinator has come to its end after the backup.
                     Err(problem) if problem.code == "refused-quorum" && world.are_out(gone) => {
                         return take_out(engine, world, gone).await;
@@ -172,8 +180,8 @@ async fn take_out(engine: &Engine, world: &World, gone: &[usize]) -> Result<Aske
     }
     let status = engine.status(WHO, StatusRequest::default()).await?;
     let endpoint = status.clusters.into_iter().find_map(|it| it.endpoint);
-    let left = gone.iter().min().map_or(0, |first| first - 1);
     let balancer = world.lock().machines.contains_key(BALANCER);
+    let left = world.lock().machines.len() - usize::from(balancer) - gone.len();
     let mut file = file(left, balancer);
     if let Some(now) = endpoint.filter(|_| balancer) {
         file = file.replace(FIRST_ENDPOINT, &format!("{}:{}", now.host, now.port));

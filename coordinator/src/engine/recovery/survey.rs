@@ -18,6 +18,8 @@ pub struct Survivor {
     pub applied: Option<u64>,
     /// It has nothing that a quorum agreed on: it never joined, or is on the way.
     pub holds_nothing: bool,
+    /// Its etcd runs, or its join was finished. A node that was only prepared has no etcd configuration to start a snapshot with.
+    has_etcd: bool,
     /// Of the key space, when it told it last.
     revision: u64,
     snapshots: Vec<SnapshotInfo>,
@@ -78,6 +80,11 @@ pub fn survey<'a>(
                 },
                 applied: etcd.map(|etcd| etcd.applied_index),
                 holds_nothing: clean || joins || etcd.is_some_and(|etcd| etcd.learner),
+                has_etcd: etcd.is_some()
+                    || known
+                        .marks
+                        .known()
+                        .is_some_and(|it| it.founded || it.finished),
                 revision,
                 snapshots: snapshots.unwrap_or_default(),
                 name,
@@ -118,7 +125,9 @@ impl Survey<'_> {
         let named = |it: &&Survivor| wanted.member.is_empty() || it.name == wanted.member;
         if !wanted.snapshot.is_empty() {
             let holds = |it: &&Survivor| it.snapshot(wanted.snapshot).is_some();
-            return self.candidates().filter(named).find(holds);
+            // A reset keeps snapshots, so a node that has yet to join again may hold one. It is used only if it is named.
+            let able = |it: &&Survivor| it.has_etcd || !wanted.member.is_empty();
+            return self.candidates().filter(named).filter(able).find(holds);
         }
         if !wanted.member.is_empty() {
             return self.candidates().find(named);
@@ -154,7 +163,10 @@ impl Survey<'_> {
             .collect();
         let because = match holders.as_slice() {
             [] => "no member has reported it".to_owned(),
-            names => format!("{} holds it: away, or not to be used", names.join(", ")),
+            names => format!(
+                "{} holds it: away, not joined, or not to be used",
+                names.join(", ")
+            ),
         };
         let what = match wanted.member {
             "" => "no member that is left holds this snapshot".to_owned(),

@@ -124,6 +124,26 @@ async fn a_snapshot_is_used_where_it_can_be_reached() {
     whole(&world, &engine, &["n2", "n3"], "n2");
 }
 
+/// It would fail to start the snapshot, after all other members had been stopped for it.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_only_prepared_is_not_chosen_for_a_snapshot() {
+    let (world, _store, engine) = formed(&THREE).await;
+    for (node, id) in [("n2", "S1"), ("n3", "S1"), ("n2", "S2")] {
+        lies_on(&world, node, id);
+    }
+    if let Some(node) = world.state().nodes.get_mut("n2") {
+        node.etcd_started = false;
+        node.marks.finished.clear();
+    }
+    tokio::time::sleep(NOTICED).await;
+    let plan = engine.plan_recovery(WHO, back_to("S1", "", &[])).await;
+    assert_eq!(plan.expect("plan").source, "n3");
+    let alone = refused(&engine, back_to("S2", "", &[])).await;
+    assert_eq!(alone, ["missing-snapshot"]);
+    let named = engine.plan_recovery(WHO, back_to("S2", "n2", &[])).await;
+    assert_eq!(named.expect("plan").source, "n2");
+}
+
 /// The codes of the plan's refusals; what is begun is refused alike.
 async fn refused(engine: &Engine, request: RecoveryRequest) -> Vec<String> {
     let plan = engine.plan_recovery(WHO, request.clone()).await;
