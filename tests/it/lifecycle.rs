@@ -20,7 +20,7 @@ const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "w1", "w2", "lb1", "lb2"];
 const LATER: [&str; 3] = ["n2", "n3", "n4"];
 const SOON: Duration = Duration::from_secs(60);
 
-type Step = (&'static str, fn(&Fleet) -> Result<()>);
+pub type Step = (&'static str, fn(&Fleet) -> Result<()>);
 
 const STEPS: [Step; 6] = [
     ("form", form),
@@ -36,7 +36,7 @@ const STEPS: [Step; 6] = [
 
 #[test]
 fn a_kubernetes_cluster_through_its_life() -> Result<()> {
-    run_steps(&kubernetes::fleet(Lab::open()?, &HOSTS)?)
+    run_steps(&kubernetes::fleet(Lab::open()?, &HOSTS)?, &STEPS)
 }
 
 #[test]
@@ -49,14 +49,15 @@ fn the_same_on_debian_13_with_containerd_2() -> Result<()> {
     fleet.add_artifacts(&fleet.lab.debs(&packages)?)?;
     fleet.add_artifacts(&apt::alone(&[Debian::Forky], &["containerd=2.*"])?)?;
     kubernetes::install_etcdctl(&fleet)?;
-    run_steps(&fleet)?;
+    run_steps(&fleet, &STEPS)?;
     let version = fleet.node("w1")?.ok(["containerd", "--version"])?;
     ensure!(version.contains(" 2."), "{version}");
     Ok(())
 }
 
-fn run_steps(fleet: &Fleet) -> Result<()> {
-    for (name, step) in STEPS {
+/// Runs the steps in order, and prints how long each took.
+pub fn run_steps(fleet: &Fleet, steps: &[Step]) -> Result<()> {
+    for (name, step) in steps {
         let start = Instant::now();
         step(fleet).with_context(|| format!("step: {name}"))?;
         println!("{name}: {:.0} s", start.elapsed().as_secs_f64());

@@ -20,7 +20,9 @@ The cluster is running: control planes n1, n2 and n3, worker w1, load balancer l
 The next demo or test run also takes it down.";
 
 pub fn kubernetes() -> Result<()> {
-    let lab = Lab::open()?;
+    let mut lab = Lab::open()?;
+    // Also after a failure, so that the hosts can be examined.
+    lab.keep();
     let folder = kit::folder()?;
     println!(
         "Kubernetes {} from {}",
@@ -28,7 +30,7 @@ pub fn kubernetes() -> Result<()> {
         folder.display()
     );
     println!("Booting six hosts, installing quorate and enrolling the nodes.");
-    let mut fleet = Fleet::new(lab, &["n1", "n2", "n3", "w1", "lb"])?;
+    let fleet = Fleet::new(lab, &["n1", "n2", "n3", "w1", "lb"])?;
     kubernetes::add_artifacts(&fleet)?;
     let text = kubernetes::file(&fleet, "demo", &CONTROL_PLANES, &["w1"], Some("lb"))?;
     form(&fleet, &text)?;
@@ -40,7 +42,6 @@ pub fn kubernetes() -> Result<()> {
     show(n1, "kubectl", &["get", "nodes"])?;
     show(n1, "kubectl", &["get", "pods", "-o", "wide"])?;
     show(n1, "kubectl", &workload::REQUEST)?;
-    fleet.lab.keep();
     println!("{NEXT_STEPS}");
     Ok(())
 }

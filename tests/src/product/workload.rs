@@ -7,15 +7,14 @@ use anyhow::{Result, ensure};
 use std::time::Duration;
 
 /// Asks the Deployment by its service name. The answer names the node that served it.
-pub const REQUEST: [&str; 9] = [
+pub const REQUEST: [&str; 8] = [
     "exec",
     "client",
     "--",
+    "timeout",
+    "5",
     "wget",
-    "-q",
-    "-T",
-    "3",
-    "-O-",
+    "-qO-",
     "http://hello",
 ];
 const ANSWERED: Duration = Duration::from_secs(90);

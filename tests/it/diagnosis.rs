@@ -1,0 +1,127 @@
+//! Steps of [`crate::ordinary_machines`] in which something is wrong, and quorate has to say what, without anyone logging in.
+
+use crate::kubernetes::FORM;
+use crate::ordinary_machines::{SOON, file, file_with};
+use crate::rotation::CLUSTER;
+use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::eventually;
+use quorate_tests::product::{Fleet, kubernetes};
+use std::time::{Duration, Instant};
+
+const UP_TO_DATE: &str = "is as its file says";
+const CRASH: &str = "unknown flag: --no-such-flag";
+
+/// Runs a command that has to fail, and returns all that it printed.
+pub fn fails(fleet: &Fleet, arguments: &[&str]) -> Result<String> {
+    let output = fleet.quorate_output(arguments, FORM)?;
+    ensure!(!output.success(), "{arguments:?} succeeded: {output:?}");
+    Ok(output.stdout + &output.stderr)
+}
+
+fn cluster_configuration(fields: &str) -> String {
+    format!("apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n{fields}")
+}
+
+fn with_api_server_flag(fleet: &Fleet, name: &str) -> Result<String> {
+    let fields = format!("apiServer: {{extraArgs: [{{name: {name}, value: '9'}}]}}");
+    file_with(fleet, &cluster_configuration(&fields))
+}
+
+pub fn plan_names_mistakes(fleet: &Fleet) -> Result<()> {
+    for (fields, named) in [
+        (
+            "apiServer: {extraArgs: {audit-log-maxage: '7'}}",
+            "extraArgs",
+        ),
+        ("apiServer: {certSans: [a.example]}", "certSANs"),
+        (
+            "networking: {serviceSubnet: 172.20.0.0/16}",
+            "serviceSubnet",
+        ),
+    ] {
+        let text = file_with(fleet, &cluster_configuration(fields))?;
+        let said = fails(
+            fleet,
+            &["plan", "-f", &fleet.write_file("mistake.yaml", &text)?],
+        )?;
+        ensure!(said.contains(named), "{fields}: {said}");
+    }
+    Ok(())
+}
+
+/// The first attempt is cancelled while the API server crashes. The second one fails with the API server's own words.
+pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
+    let path = fleet.write_file("crash.yaml", &with_api_server_flag(fleet, "no-such-flag")?)?;
+    let apply = ["apply", "-f", &path, "--yes"];
+    let operation = fleet.quorate(&[&apply[..], &["--no-wait"]].concat())?;
+    eventually(FORM, "the API server's log to show the crash", || {
+        let log = fleet.quorate(&["logs", "n1", "kube-apiserver"])?;
+        Ok(log.contains(CRASH).then_some(()))
+    })?;
+    let start = Instant::now();
+    fleet.quorate(&["operation", "cancel", operation.trim()])?;
+    ensure!(
+        start.elapsed() < Duration::from_secs(10),
+        "cancel took {:?}",
+        start.elapsed()
+    );
+
+    let start = Instant::now();
+    let said = fails(fleet, &apply)?;
+    println!("apply failed after {:.0?}:\n{said}", start.elapsed());
+    ensure!(said.contains(CRASH) && !said.contains("crictl"), "{said}");
+    ensure!(start.elapsed() < 2 * SOON, "it failed too late");
+
+    let operations = fleet.json(&["operation", "list"])?;
+    let id = operations["operations"][0]["id"]
+        .as_str()
+        .context("no operation")?;
+    let shown = fleet.quorate_output(&["operation", "show", id], SOON)?;
+    ensure!(shown.stdout.contains(CRASH), "{shown:?}");
+    let check = fails(fleet, &["check"])?;
+    ensure!(check.contains(CRASH), "{check}");
+    Ok(())
+}
+
+/// A changed flag does not reach a running API server, and every apply says so until the file is changed back.
+pub fn pending_settings_are_named(fleet: &Fleet) -> Result<()> {
+    let changed = with_api_server_flag(fleet, "audit-log-maxage")?;
+    for _ in 0..2 {
+        let output = fleet.try_apply(&changed, FORM)?;
+        let said = output.stdout + &output.stderr;
+        ensure!(
+            !said.contains(UP_TO_DATE) && said.contains("kubernetes.config"),
+            "{said}"
+        );
+    }
+    let output = fleet.apply(&file(fleet)?, FORM)?;
+    ensure!(!output.stderr.contains("kubernetes.config"), "{output:?}");
+    Ok(())
+}
+
+pub fn broken_dns_is_not_healthy(fleet: &Fleet) -> Result<()> {
+    let kubectl = |words: &[&str]| {
+        kubernetes::kubectl(fleet.node("n1")?, &[&["-n", "kube-system"], words].concat())
+    };
+    let restart_with = |corefile: &str| {
+        let patch = serde_json::json!({"data": {"Corefile": corefile}}).to_string();
+        kubectl(&["patch", "configmap", "coredns", "--patch", &patch])?;
+        kubectl(&["delete", "pods", "-l", "k8s-app=kube-dns", "--wait=false"])
+    };
+    let good = kubectl(&[
+        "get",
+        "configmap",
+        "coredns",
+        "-o",
+        "jsonpath={.data.Corefile}",
+    ])?;
+    restart_with(".:53 {\n  no_such_plugin\n}\n")?;
+    fleet.wait_health(CLUSTER, "degraded", SOON)?;
+    eventually(SOON, "check to quote CoreDNS", || {
+        let check = fails(fleet, &["check"])?;
+        ensure!(check.contains("no_such_plugin"), "{check}");
+        Ok(Some(()))
+    })?;
+    restart_with(&good)?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
