@@ -38,6 +38,8 @@ pub trait Handler: Send + Sync + 'static {
     fn welcome(&self, welcome: &Welcome) -> Result<(), Problem>;
     fn deliver(&self, delivery: Delivery);
     fn acknowledge(&self, id: &str);
+    /// Ends an order early, if it is unfinished and cancellable.
+    fn cancel(&self, _id: &str) {}
     /// Results that the coordinator has not acknowledged.
     fn unacknowledged(&self) -> Vec<OrderResult>;
     /// `pace`: what the coordinator last asked for in this session. `anew`: nothing is to be told from memory, as an order has ended.

@@ -2,8 +2,10 @@
 //!
 //! - [`executor`]: runs one order to its result; [`in_place`] and [`unit`]: where, and how its end is noticed;
 //! - [`systemd`]: transient units; [`follow`]: changes of files; [`progress`]: lines on their way; [`sealed`]: secrets on theirs;
+//! - [`cancel`]: requests to end an order early;
 //! - [`recover`]: what becomes of orders that were under way when the agent stopped (pure).
 
+mod cancel;
 pub mod executor;
 pub mod follow;
 pub mod in_place;
@@ -244,6 +246,7 @@ impl Runner {
         self.outbox.report_now();
         sealed::discard(&self.settings.paths, &id);
         progress::discard(&self.settings.paths, &id);
+        cancel::discard(&self.settings.paths, &id);
     }
 }
 
@@ -291,6 +294,16 @@ impl Handler for Runner {
     fn acknowledge(&self, id: &str) {
         if let Err(problem) = self.book().journal.acknowledge(id) {
             tracing::warn!(order = id, %problem, "an acknowledgement was not recorded");
+        }
+    }
+
+    fn cancel(&self, id: &str) {
+        // The lock is held so that the order cannot finish between the check and the request, which would leave the file behind.
+        let book = self.book();
+        if book.journal.unfinished().iter().any(|it| it == id)
+            && let Err(problem) = cancel::request(&self.settings.paths, id)
+        {
+            tracing::warn!(order = id, %problem, "cannot cancel the order");
         }
     }
 

@@ -20,6 +20,7 @@ impl Action {
             Action::JoinWorker(_) => "join-worker",
             Action::ConfigureLoadBalancer(_) => "configure-load-balancer",
             Action::ApplyManifests(_) => "apply-manifests",
+            Action::UploadConfig(_) => "upload-config",
             Action::ConfigureNode(_) => "configure-node",
             Action::DeleteNode(_) => "delete-node",
             Action::Reset(_) => "reset",
@@ -67,6 +68,7 @@ impl Action {
             | Action::JoinWorker(_)
             | Action::ConfigureLoadBalancer(_)
             | Action::ApplyManifests(_)
+            | Action::UploadConfig(_)
             | Action::ConfigureNode(_)
             | Action::DeleteNode(_)
             | Action::Reset(_)
@@ -105,6 +107,21 @@ impl Action {
         )
     }
 
+    /// Whether it may be ended early. These spend their time waiting, and the next order continues from wherever they stopped.
+    /// Membership changes and package installations always run to their end.
+    pub fn is_cancellable(&self) -> bool {
+        matches!(
+            self,
+            Action::Init(_)
+                | Action::PrepareMember(_)
+                | Action::FinishMember(_)
+                | Action::JoinWorker(_)
+                | Action::ApplyManifests(_)
+                | Action::DrainNode(_)
+                | Action::CheckStorage(_)
+        )
+    }
+
     /// Whether it runs as a transient systemd unit, which survives a restart of the agent.
     /// The others are short calls that the agent makes itself.
     pub fn runs_in_unit(&self) -> bool {
@@ -119,6 +136,7 @@ impl Action {
             | Action::JoinWorker(_)
             | Action::ConfigureLoadBalancer(_)
             | Action::ApplyManifests(_)
+            | Action::UploadConfig(_)
             | Action::Reset(_)
             | Action::Check(_)
             | Action::SetServingNames(_)

@@ -2,7 +2,7 @@
 
 /// What this version's agent knows to do. Grows with each order, and each condition of one, that an older agent would fail at or not
 /// keep: the coordinator then waits, and says whom to upgrade. 1: the hand-over of etcd's leadership, removals of what never started.
-/// 2: drills. 3: importing images on a node that is installed already.
+/// 2: drills. 3: importing images on a node that is installed already, updates of kubeadm's ConfigMaps, cancellation of orders.
 pub const PROTOCOL: u32 = 3;
 /// Largest message of the control stream and of an operator's call: a cluster file with its add-on manifests fits.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;

@@ -9,6 +9,8 @@ pub const CRASH_LOOP: &str = "crash-loop";
 pub const POD_CANNOT_START: &str = "pod-cannot-start";
 /// The code for an add-on manifest that the API server rejects as invalid.
 pub const MANIFESTS_REFUSED: &str = "manifests-refused";
+/// The code for an order that was ended by `CancelOrder`.
+pub const ORDER_CANCELLED: &str = "order-cancelled";
 
 impl Problem {
     /// Whether an order that failed with this problem would fail the same way if it were run again.

@@ -261,6 +261,7 @@ impl<H: Handler> Session<'_, H> {
         match message.message {
             Some(Theirs::Delivery(delivery)) => self.link.handler.deliver(*delivery),
             Some(Theirs::Acknowledge(done)) => self.link.handler.acknowledge(&done.id),
+            Some(Theirs::Cancel(order)) => self.link.handler.cancel(&order.id),
             Some(Theirs::Pace(pace)) => {
                 let report_ms = bounded(pace.report_ms, REPORT_AT_REST_MS, REPORT_RANGE_MS);
                 let mut watch = pace.watch;

@@ -61,6 +61,7 @@ pub async fn execute(context: &Context) -> Done {
         | Action::FinishMember(_)
         | Action::JoinWorker(_)
         | Action::ApplyManifests(_)
+        | Action::UploadConfig(_)
         | Action::ConfigureNode(_)
         | Action::DeleteNode(_)
         | Action::SetClusterEndpoint(_)
@@ -152,6 +153,7 @@ async fn of_kubeadm(context: &Context, action: &Action) -> Done {
         Action::FinishMember(order) => kubeadm::finish::run(context, order).await,
         Action::JoinWorker(order) => kubeadm::worker::run(context, order).await,
         Action::ApplyManifests(order) => kubeadm::manifests::run(context, order).await,
+        Action::UploadConfig(order) => kubeadm::upload_config::run(context, order).await,
         Action::ConfigureNode(order) => kubeadm::node::configure(context, order).await,
         Action::DeleteNode(order) => kubeadm::node::delete(context, order).await,
         Action::Reset(order) => kubeadm::reset::run(context, order).await,
@@ -201,6 +203,7 @@ async fn of_etcd(context: &Context, action: &Action) -> Done {
         Action::RecoverMember(order) => etcd::recover::run(context, order).await,
         Action::JoinWorker(_)
         | Action::ApplyManifests(_)
+        | Action::UploadConfig(_)
         | Action::ConfigureNode(_)
         | Action::DeleteNode(_)
         | Action::Preflight(_)

@@ -1,7 +1,9 @@
 //! Runs one order to its result: in time, and with a panic turned into a failure.
 
+use super::cancel;
 use crate::context::{Artifacts, Context, Done, Progress};
 use crate::paths::Paths;
+use quorate_proto::problem::ORDER_CANCELLED;
 use quorate_proto::v1::{JoinMaterial, Order, OrderResult, OrderStatus, Problem};
 use std::future::Future;
 use std::pin::Pin;
@@ -57,8 +59,15 @@ impl Executor {
         // A thread of its own: a panic ends the order and not the agent, and an order that computes delays no heartbeat.
         let (execute, runtime) = (self.execute.clone(), Handle::current());
         let done = tokio::task::spawn_blocking(move || {
-            // What runs late is dropped here, and its tools die with it.
-            runtime.block_on(async { tokio::time::timeout(timeout, execute(context)).await })
+            let (paths, order) = (context.paths.clone(), Arc::clone(&context.order));
+            // An order that is late or cancelled is dropped here, which kills its tools.
+            runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    () = cancel::requested(&paths, &order) => Ok(Err(cancelled())),
+                    done = tokio::time::timeout(timeout, execute(context)) => done,
+                }
+            })
         });
         let done = match done.await {
             Ok(Ok(done)) => done,
@@ -97,6 +106,10 @@ pub(super) fn name_node(result: &mut OrderResult, node: &str) {
     for problem in problems.chain(&mut result.problem) {
         problem.next = problem.next.replace("quorate logs NODE", &named);
     }
+}
+
+fn cancelled() -> Problem {
+    Problem::new(ORDER_CANCELLED, "the step was cancelled")
 }
 
 fn panicked() -> Problem {

@@ -60,6 +60,7 @@ impl Script {
             Some(Action::Install(install)) if install.digest == "hang" => {
                 std::future::pending().await
             }
+            Some(Action::FinishMember(_)) => std::future::pending().await,
             Some(Action::JoinWorker(_)) => {
                 outcome.result.authority_pem = context.material()?.token.clone();
             }

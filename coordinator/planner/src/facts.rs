@@ -78,6 +78,8 @@ pub struct Facts {
     pub armed: BTreeSet<NodeName>,
     /// Node objects of no node of the file, as the newest list has them; none while nobody lists them.
     pub strangers: BTreeMap<NodeName, Stranger>,
+    /// `kubernetes.config` has changed since kubeadm's ConfigMaps were written.
+    pub config_changed: bool,
 }
 
 /// A Node object that is none of ours.
@@ -127,6 +129,7 @@ pub enum Skill {
     /// Removes a member, or a Node object, only if it never started.
     Unstarted,
     Drill,
+    UploadConfig,
 }
 
 /// Whether the node lives, as three witnesses tell that do not depend on each other.
@@ -211,6 +214,8 @@ pub struct Marks {
     pub authority: bool,
     pub founded: bool,
     pub prepared: bool,
+    /// It has not finished joining, and was prepared with a `kubernetes.config` that has changed since.
+    pub outdated: bool,
     pub finished: bool,
     pub worker: bool,
     pub manifests: Digest,

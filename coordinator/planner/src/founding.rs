@@ -3,6 +3,7 @@
 use crate::facts::{Change, ChangeKind, Facts, Marks, NodeFacts};
 use crate::intent::{Distribution, Intent, NodeIntent, NodeName};
 use crate::membership::{held_back, is_healthy};
+use crate::side;
 use crate::step::{Membership, MembershipStep, StepKind};
 use crate::time::Time;
 use crate::waiting::WaitingOn;
@@ -90,7 +91,7 @@ pub fn begin(facts: &Facts, intent: &Intent, founder: &NodeName, now: Time) -> M
     if !made && !unheard.is_empty() {
         return Membership::Wait(unheard);
     }
-    if !made || facts.busy(founder) {
+    if !made || facts.busy(founder) || !side::installed(facts, node) {
         return Membership::Wait(vec![WaitingOn::NotPrepared(founder.clone())]);
     }
     if let Some(wait) = held_back(facts, StepKind::Found, founder, now) {
@@ -110,7 +111,7 @@ pub fn begin(facts: &Facts, intent: &Intent, founder: &NodeName, now: Time) -> M
     )
 }
 
-pub fn go_on(facts: &Facts, change: &Change, now: Time) -> Membership {
+pub fn go_on(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
     let node = &change.node;
     // Others have joined what it formed, as a restored coordinator learns from them. It may be gone since.
     if facts.formed {
@@ -133,9 +134,15 @@ pub fn go_on(facts: &Facts, change: &Change, now: Time) -> Membership {
     if !marks.authority && known.etcd_running.is(&false) && !facts.busy(node) {
         return Membership::Abandon(node.clone());
     }
+    // A corrected package or image is installed before the next attempt.
+    let installs = intent
+        .node(node)
+        .is_some_and(|it| !side::installed(facts, it));
     match held_back(facts, StepKind::Found, node, now) {
         Some(wait) => Membership::Wait(vec![wait]),
-        None if facts.busy(node) => Membership::Wait(vec![WaitingOn::NotPrepared(node.clone())]),
+        None if facts.busy(node) || installs => {
+            Membership::Wait(vec![WaitingOn::NotPrepared(node.clone())])
+        }
         None => Membership::Continue(MembershipStep::Found { node: node.clone() }),
     }
 }

@@ -15,6 +15,7 @@ use crate::safety;
 use crate::step::{Membership, MembershipStep, StepKind};
 use crate::time::Time;
 use crate::waiting::WaitingOn;
+use std::fmt;
 
 /// Silence after which a joiner that holds the slot counts as dead: reports come twice a second while work is under way, an
 /// agent that was restarted is back within 2 s, and a dead joiner's learner is to be gone within 15 s.
@@ -67,7 +68,10 @@ fn not_ready(facts: &Facts, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
     if !known.connected {
         return vec![WaitingOn::Offline(node.name.clone())];
     }
-    let prepared = known.marks.known().is_some_and(|m| m.prepared);
+    let prepared = known
+        .marks
+        .known()
+        .is_some_and(|m| m.prepared && !m.outdated);
     if !prepared || facts.dirty.contains(&node.name) || facts.busy(&node.name) {
         return vec![WaitingOn::NotPrepared(node.name.clone())];
     }
@@ -84,7 +88,7 @@ pub fn go_on(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Memb
         }
         MemberList::Known(members) => members,
     };
-    let dead = is_dead(facts, intent, change, now);
+    let dead = failure(facts, intent, change, now).is_some();
     match members.iter().find(|m| m.peer_url == change.peer_url) {
         None => go_on_adding(facts, intent, change, dead, now),
         Some(member) if member.learner => {
@@ -202,30 +206,70 @@ fn go_on_with_voter(
     }])
 }
 
-/// The joiner will not bring its own join to an end: silent for too long, without its etcd, dropped from the file, or a step of it
-/// failed for good.
-fn is_dead(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> bool {
-    let known = facts.node(&change.node);
-    let silent = known.is_silent(JOINER_SILENT_MS, now);
-    let failed = [
+/// Why a join cannot complete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    Step(String),
+    NotInFile,
+    Silent,
+    /// Its agent answers but sees no etcd: a crash loop, a new disk, or data that etcd refuses.
+    EtcdDown,
+    NeverCaughtUp,
+    /// A learner can be replaced without risk. A voter would have to be restarted to take the new settings.
+    Outdated,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Failure::Step(error) => f.write_str(error),
+            Failure::NotInFile => f.write_str("it is no longer in the cluster file"),
+            Failure::Silent => f.write_str("it fell silent while it joined"),
+            Failure::EtcdDown => {
+                let seconds = JOINER_DOWN_MS / 1_000;
+                write!(f, "its etcd was started but has not run for {seconds} s")
+            }
+            Failure::NeverCaughtUp => {
+                let minutes = JOINER_RECEIVES_MS / 60_000;
+                write!(
+                    f,
+                    "its etcd has not received the database within {minutes} minutes"
+                )
+            }
+            Failure::Outdated => f.write_str("kubernetes.config has changed since it was prepared"),
+        }
+    }
+}
+
+pub fn failure(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Option<Failure> {
+    let steps = [
         StepKind::AddMember,
         StepKind::StartMember,
         StepKind::PromoteMember,
-    ]
-    .iter()
-    .any(|kind| {
-        facts
-            .trouble(*kind, &change.node)
-            .is_some_and(|t| t.given_up())
-    });
-    // Its agent answers, and its etcd that has run is gone: cleaned by hand, a new disk, data that etcd refuses.
+    ];
+    let mut troubles = steps
+        .iter()
+        .filter_map(|it| facts.trouble(*it, &change.node));
+    if let Some(trouble) = troubles.find(|it| it.given_up()) {
+        return Some(Failure::Step(trouble.last_error.clone()));
+    }
+    let known = facts.node(&change.node);
     let member = facts.member(&change.peer_url);
     let ran = change.started || member.is_some_and(Member::started);
     let down = known.etcd_down_since.map(|since| now.since(since));
-    let stopped = ran && down.is_some_and(|ms| ms >= JOINER_DOWN_MS);
     let receives = ran && down.is_none() && known.etcd_running.is(&false);
-    let endless = receives && now.since(change.since) >= JOINER_RECEIVES_MS;
-    silent || failed || stopped || endless || intent.node(&change.node).is_none()
+    if intent.node(&change.node).is_none() {
+        Some(Failure::NotInFile)
+    } else if known.is_silent(JOINER_SILENT_MS, now) {
+        Some(Failure::Silent)
+    } else if ran && down.is_some_and(|ms| ms >= JOINER_DOWN_MS) {
+        Some(Failure::EtcdDown)
+    } else if receives && now.since(change.since) >= JOINER_RECEIVES_MS {
+        Some(Failure::NeverCaughtUp)
+    } else {
+        let outdated = known.marks.known().is_some_and(|it| it.outdated);
+        outdated.then_some(Failure::Outdated)
+    }
 }
 
 fn add(facts: &Facts, node: &NodeIntent, via: NodeName) -> MembershipStep {

@@ -32,6 +32,7 @@ pub mod orphans;
 pub mod predict;
 pub mod progress;
 pub mod quorum;
+pub mod reason;
 pub mod recovery;
 pub mod renewal;
 pub mod rotation;

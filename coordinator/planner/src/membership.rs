@@ -47,6 +47,7 @@ pub fn is_membership(kind: StepKind) -> bool {
         | StepKind::Finish
         | StepKind::JoinWorker
         | StepKind::ApplyManifests
+        | StepKind::UploadConfig
         | StepKind::ConfigureNode
         | StepKind::DeleteNode
         | StepKind::Reset
@@ -119,7 +120,7 @@ pub fn held_back(facts: &Facts, kind: StepKind, node: &NodeName, now: Time) -> O
 
 fn go_on(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
     match change.kind {
-        ChangeKind::Found => founding::go_on(facts, change, now),
+        ChangeKind::Found => founding::go_on(facts, intent, change, now),
         ChangeKind::Join => joining::go_on(facts, intent, change, now),
         ChangeKind::DropGhost => orphans::go_on_dropping(facts, intent, change, now),
         ChangeKind::DropStray => orphans::go_on(facts, intent, change, now),

@@ -270,6 +270,7 @@ fn phase_of(kind: StepKind) -> Phase {
         | StepKind::Recover
         | StepKind::JoinWorker => Phase::Join,
         StepKind::Finish
+        | StepKind::UploadConfig
         | StepKind::ConfigureNode
         | StepKind::ApproveServing
         | StepKind::ApplyManifests
@@ -305,6 +306,7 @@ pub fn describe(kind: StepKind) -> &'static str {
         StepKind::Finish => "waiting until the member serves",
         StepKind::JoinWorker => "joining as a worker",
         StepKind::ApplyManifests => "applying add-on manifests",
+        StepKind::UploadConfig => "updating kubeadm's ConfigMaps",
         StepKind::ConfigureNode => "setting labels and taints",
         StepKind::DeleteNode => "deleting the Node object",
         StepKind::Reset => "resetting the machine",

@@ -2,7 +2,7 @@
 
 use crate::dead::{self, Dead};
 use crate::drill::{self, Drill, Exercise};
-use crate::facts::Facts;
+use crate::facts::{Facts, Trouble};
 use crate::founding;
 use crate::intent::{Intent, NodeIntent, NodeName};
 use crate::leaving::{self, Departure};
@@ -225,6 +225,7 @@ fn goes_on_while_rotating(step: &SideStep) -> bool {
         | SideStep::Prepare { .. }
         | SideStep::JoinWorker { .. }
         | SideStep::ApplyManifests { .. }
+        | SideStep::UploadConfig { .. }
         | SideStep::ConfigureNode { .. } => false,
     }
 }
@@ -297,6 +298,16 @@ fn outcome(
     side: &[SideStep],
     progress: &BTreeMap<NodeName, Progress>,
 ) -> Outcome {
+    let fatal = || facts.troubles.iter().filter(|it| it.is_fatal());
+    // A learner that cannot start is removed first, which takes seconds.
+    let rolls_back = |trouble: &Trouble| {
+        let holder = facts.change.as_ref().map(|it| &it.node);
+        trouble.kind == StepKind::StartMember && holder == Some(&trouble.subject)
+    };
+    if fatal().next().is_some() && !fatal().any(rolls_back) {
+        let nodes: BTreeSet<&NodeName> = fatal().map(|it| &it.subject).collect();
+        return Outcome::Stuck(nodes.into_iter().cloned().collect());
+    }
     let steps = side.iter().map(SideStep::kind);
     let mut work = steps.chain(facts.running.iter().map(|run| run.kind));
     if work.any(of_file) {

@@ -382,3 +382,19 @@ fn the_load_balancer_follows_its_members() {
     };
     assert!(steps.contains(&expected), "{steps:?}");
 }
+
+#[test]
+fn a_released_lock_and_a_dropped_learner_have_a_reason() {
+    let (facts, intent) = joining(Some(learner(9, false)), false);
+    let change = facts.change.as_ref().expect("a join");
+    let reason = crate::reason::released(&facts, &intent, change, NOW);
+    assert!(reason.contains(&peer_url(9)), "{reason}");
+
+    let (mut facts, intent) = joining(Some(learner(3, true)), true);
+    let joiner = facts.nodes.get_mut(&name("n3")).expect("node");
+    joiner.etcd_down_since = Some(NOW);
+    let change = facts.change.as_ref().expect("a join");
+    let later = NOW.plus(crate::joining::JOINER_DOWN_MS);
+    let reason = crate::reason::undone(&facts, &intent, change, later);
+    assert_eq!(reason, "its etcd was started but has not run for 30 s");
+}

@@ -6,9 +6,10 @@ mod bounds;
 pub use balancer::is_left;
 pub use bounds::{INSTALLS_AT_ONCE, JOINS_AT_ONCE, ORDERS_A_NODE};
 
-use crate::facts::{Facts, Marks, MemberList};
+use crate::facts::{ChangeKind, Facts, Marks, MemberList, Skill};
 use crate::founding;
 use crate::intent::{Balancing, Distribution, Intent, NodeIntent, NodeName};
+use crate::joining::JOINER_DOWN_MS;
 use crate::membership::held_back;
 use crate::safety;
 use crate::step::{SideStep, StepKind};
@@ -89,8 +90,17 @@ fn node_step(
     let name = &node.name;
     let known = facts.node(name);
     let marks = known.marks.known()?;
-    if !known.connected || facts.busy(name) || holds_slot(facts, name) {
+    if !known.connected || facts.busy(name) {
         return None;
+    }
+    if holds_slot(facts, name) {
+        // Its membership change cannot complete while its etcd is down, so corrections must reach it in the meantime.
+        let stalled = is_stalled(facts, intent, node, ground.now);
+        let repairs = stalled || founding::at_it(facts).as_ref() == Some(name);
+        if repairs && !joined(facts, node) && !installed(facts, node) {
+            return install_step(facts, node, ground);
+        }
+        return stalled.then(|| SideStep::Finish { node: name.clone() });
     }
     if intent.is_leaving(name) {
         // Its successor gets no vote before.
@@ -109,14 +119,9 @@ fn node_step(
     if marks.stopped {
         return Some(SideStep::StartNode { node: name.clone() });
     }
-    if !joined(facts, node) {
-        if !on_its_way(facts, node) && !passed(facts, node) {
-            let looked = !known.preflight_fatal.is_empty();
-            return (!looked).then(|| SideStep::Preflight { node: name.clone() });
-        }
-        if !installed(facts, node) {
-            return (ground.gate == Gate::Open).then(|| SideStep::Install { node: name.clone() });
-        }
+    let set_up = is_examined(facts, node) && installed(facts, node);
+    if !set_up && !joined(facts, node) {
+        return install_step(facts, node, ground);
     }
     if node.balancer
         && let Some(step) = balancer::step(facts, intent, name, ground.now)
@@ -134,6 +139,41 @@ fn node_step(
         });
     }
     None
+}
+
+fn is_examined(facts: &Facts, node: &NodeIntent) -> bool {
+    on_its_way(facts, node) || passed(facts, node)
+}
+
+/// The preflight checks, and then the installation.
+fn install_step(facts: &Facts, node: &NodeIntent, ground: &Ground) -> Option<SideStep> {
+    let name = node.name.clone();
+    if is_examined(facts, node) {
+        return (ground.gate == Gate::Open).then_some(SideStep::Install { node: name });
+    }
+    let failed = !facts.node(&name).preflight_fatal.is_empty();
+    (!failed).then_some(SideStep::Preflight { node: name })
+}
+
+/// An unfinished control plane whose etcd was started, stays down, and cannot be dropped as a learner. Waiting for it would reveal
+/// nothing. The finish step applies a corrected configuration, or fails with the reason why etcd does not run.
+fn is_stalled(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> bool {
+    let known = facts.node(&node.name);
+    let Some(marks) = known.marks.known().filter(|it| !it.finished) else {
+        return false;
+    };
+    let since = known.etcd_down_since;
+    let down = since.is_some_and(|since| now.since(since) >= JOINER_DOWN_MS);
+    let change = facts.change.as_ref().filter(|it| it.node == node.name);
+    let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.started);
+    let votes = match facts.member(&node.peer_url) {
+        Some(member) => !member.learner && member.started(),
+        // Without its vote there may be no quorum, and so no member list.
+        None => {
+            facts.etcd.list == MemberList::Unknown && (joins || (marks.founded && !facts.formed))
+        }
+    };
+    intent.distribution == Distribution::Kubeadm && down && votes
 }
 
 fn member_step(
@@ -154,10 +194,12 @@ fn member_step(
     let voter = facts
         .member(&node.peer_url)
         .is_some_and(|m| !m.learner && m.started());
-    if voter {
+    if voter || is_stalled(facts, intent, node, ground.now) {
         return (!marks.finished).then(|| SideStep::Finish { node: name.clone() });
     }
-    if founds || marks.prepared {
+    // A learner is removed and its node reset before it is prepared again.
+    let unlisted = !facts.members().is_empty() && facts.member(&node.peer_url).is_none();
+    if founds || (marks.prepared && !(marks.outdated && unlisted)) {
         return None; // its turn comes with the membership change
     }
     // The list is not known for a moment after each change: that makes no joiner of the founder.
@@ -189,7 +231,21 @@ fn authority_holder(facts: &Facts, intent: &Intent) -> Option<NodeName> {
 }
 
 fn joins_via(facts: &Facts, intent: &Intent) -> Option<NodeName> {
-    api_member(facts, intent).filter(|_| endpoint_serves(facts, intent))
+    let via = api_member(facts, intent).filter(|_| endpoint_serves(facts, intent));
+    via.filter(|via| !uploads_config(facts, intent, via))
+}
+
+/// Whether kubeadm's ConfigMaps are updated now: only ahead of a join or an add-on, which may depend on them.
+fn uploads_config(facts: &Facts, intent: &Intent, via: &NodeName) -> bool {
+    let joins = |node: &NodeIntent| {
+        let marks = facts.node(&node.name).marks.known();
+        marks.is_some_and(|it| !it.finished && !it.worker)
+            && (node.member || node.worker)
+            && !intent.is_leaving(&node.name)
+    };
+    facts.config_changed
+        && facts.too_old(via, Skill::UploadConfig).is_none()
+        && (intent.manifests.is_some() || intent.nodes.iter().any(joins))
 }
 
 /// Whether this member answers clients; none if that is not known.
@@ -276,7 +332,9 @@ fn cluster_steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     if asked {
         steps.push(SideStep::ApproveServing { via: via.clone() });
     }
-    if let Some(wanted) = &intent.manifests
+    if uploads_config(facts, intent, &via) {
+        steps.push(SideStep::UploadConfig { via: via.clone() });
+    } else if let Some(wanted) = &intent.manifests
         && !marked(facts, |marks| &marks.manifests == wanted)
     {
         steps.push(SideStep::ApplyManifests { via: via.clone() });

@@ -39,6 +39,10 @@ pub enum SideStep {
     ApplyManifests {
         via: NodeName,
     },
+    /// Updates kubeadm's ConfigMaps to the changed `kubernetes.config`.
+    UploadConfig {
+        via: NodeName,
+    },
     ConfigureNode {
         node: NodeName,
         via: NodeName,
@@ -138,6 +142,7 @@ impl SideStep {
             SideStep::Finish { .. } => StepKind::Finish,
             SideStep::JoinWorker { .. } => StepKind::JoinWorker,
             SideStep::ApplyManifests { .. } => StepKind::ApplyManifests,
+            SideStep::UploadConfig { .. } => StepKind::UploadConfig,
             SideStep::ConfigureNode { .. } => StepKind::ConfigureNode,
             SideStep::DeleteNode { .. } => StepKind::DeleteNode,
             SideStep::Reset { .. } => StepKind::Reset,
@@ -189,6 +194,7 @@ impl SideStep {
             | SideStep::Measure { node, via }
             | SideStep::Drain { node, via } => (via, node),
             SideStep::ApplyManifests { via }
+            | SideStep::UploadConfig { via }
             | SideStep::SetObjects { via }
             | SideStep::RestartProxies { via, .. }
             | SideStep::ApproveServing { via } => (via, via),

@@ -1,21 +1,29 @@
-//! `quorate operation cancel`. The word stands in the operation's record: from then on the cluster's loop begins nothing of it, brings to an
-//! end what is in flight, and ends it as one that is given up ([`super::patience`]).
+//! `quorate operation cancel`. The request is stored in the operation's record. From then on the cluster's loop starts no further step,
+//! interrupts waiting orders ([`super::interrupt`]), completes a membership change that is under way, and ends the operation
+//! ([`super::patience`]).
 
 use super::endpoint::refuse;
 use super::handle::unknown_operation;
+use super::interrupt;
 use super::leaving;
+use super::patience::NAMED;
 use super::records::{ClusterRecord, OperationRecord};
 use super::shared::{Shared, stored};
 use super::telling;
 use super::watched::Line;
 use crate::store::{Key, Transaction};
 use quorate_planner::endpoint::Rotation;
+use quorate_planner::facts::ChangeKind;
 use quorate_planner::leaving::Leaving;
+use quorate_planner::progress::describe;
+use quorate_planner::round::of_file;
 use quorate_planner::shutdown::Wanted;
 use quorate_proto::v1::{CancelOperationResponse, Problem};
 
 /// The loop writes the same records while it works, a few times a second at most.
 const TRIES: u32 = 5;
+/// Older agents run every order to its end.
+const CANCELS_SINCE_PROTOCOL: u32 = 3;
 
 /// Returns at once; who wants to see it end watches the operation.
 pub async fn cancel(
@@ -29,12 +37,46 @@ pub async fn cancel(
         match give_word(shared, caller, id).await {
             Err(problem) if problem.code == "refused-conflict" && tries < TRIES => {}
             given => {
-                return given.map(|operation| CancelOperationResponse {
+                let operation = given?;
+                return Ok(CancelOperationResponse {
+                    finishing: finishing(shared, &operation)?,
                     operation: Some(telling::info(&operation)),
                 });
             }
         }
     }
+}
+
+/// The work that the operation still waits for because it cannot be interrupted.
+fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>, Problem> {
+    if operation.finished_ms != 0 {
+        return Ok(Vec::new());
+    }
+    let mut lines = Vec::new();
+    let change = shared.slot(&operation.cluster)?.map(|it| it.change);
+    if let Some(change) = change.filter(|it| it.kind != ChangeKind::Found) {
+        let node = change.node;
+        lines.push(format!(
+            "{node}: its etcd membership change, as far as it can proceed"
+        ));
+    }
+    for pending in shared.pending(&operation.cluster)? {
+        let agent = shared.agents.get(&pending.on).filter(|it| it.connected);
+        let Some(agent) = agent.filter(|_| of_file(pending.step)) else {
+            continue;
+        };
+        if !interrupt::is_cancellable(&pending) || agent.protocol < CANCELS_SINCE_PROTOCOL {
+            let (step, limit) = (describe(pending.step), pending.order.timeout_seconds);
+            lines.push(format!(
+                "{}: {step} (time limit {limit} s)",
+                pending.subject
+            ));
+        }
+    }
+    let more = lines.len().saturating_sub(NAMED);
+    lines.truncate(NAMED);
+    lines.extend((more > 0).then(|| format!("and {more} more steps")));
+    Ok(lines)
 }
 
 async fn give_word(shared: &Shared, caller: &str, id: &str) -> Result<OperationRecord, Problem> {
@@ -68,7 +110,7 @@ async fn give_word(shared: &Shared, caller: &str, id: &str) -> Result<OperationR
     shared.store.commit(transaction).await.map_err(stored)?;
     let line = Line {
         node: String::new(),
-        text: format!("cancelled by {caller}: what is in flight is brought to its end"),
+        text: format!("cancelled by {caller}: waits and retries stop, and no further step starts"),
     };
     shared.watched.line(id, line);
     shared.wake(&record.name);

@@ -8,9 +8,11 @@ use super::shared::stored;
 use super::view::View;
 use super::wants;
 use crate::store::{Key, Revision, Transaction};
-use quorate_planner::facts::{Change, ChangeKind};
-use quorate_planner::intent::NodeName;
+use quorate_planner::facts::{Change, ChangeKind, Facts};
+use quorate_planner::intent::{Intent, NodeName};
+use quorate_planner::reason;
 use quorate_planner::step::{Membership, MembershipStep, SideStep, StepKind};
+use quorate_planner::time::Time;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Order, Problem};
 use std::sync::Arc;
@@ -66,6 +68,9 @@ impl<'a> Carrier<'a> {
             Membership::Settled | Membership::Underway(..) | Membership::Wait(_) => Ok(false),
             Membership::Begin(change, step) => self.begin(change, step).await,
             Membership::Continue(step) => {
+                if let Some(change) = &self.view.facts.change {
+                    self.explain_removal(change, step);
+                }
                 let record = self.membership_order(step);
                 self.write_and_send(record, Transaction::new()).await
             }
@@ -89,8 +94,27 @@ impl<'a> Carrier<'a> {
                 "membership-begin",
                 format!("{cluster}: {:?} {}", change.kind, change.node),
             );
+        self.explain_removal(change, step);
         let record = self.membership_order(step);
         self.write_and_send(record, transaction).await
+    }
+
+    fn explain_removal(&self, change: &Change, step: &MembershipStep) {
+        let view = self.view;
+        if let MembershipStep::Remove { member, voter, .. } = step {
+            let role = if voter.is_some() { "voter" } else { "learner" };
+            let reason = reason::undone(&view.facts, &view.intent, change, view.now);
+            let line = format!("removing etcd {role} {member:x}: {reason}");
+            self.state.say(view, &change.node.0, &line);
+        }
+    }
+
+    fn reason(&self, of: fn(&Facts, &Intent, &Change, Time) -> String) -> String {
+        let view = self.view;
+        let change = view.facts.change.as_ref();
+        change.map_or_else(String::new, |it| {
+            of(&view.facts, &view.intent, it, view.now)
+        })
     }
 
     async fn complete(&mut self, node: &NodeName) -> Result<bool, Problem> {
@@ -125,7 +149,9 @@ impl<'a> Carrier<'a> {
             true => "waits for its turn again",
             false => "is still a member",
         };
-        self.state.say(self.view, &node.0, line);
+        let reason = self.reason(reason::released);
+        let line = format!("{line}; the membership lock was released: {reason}");
+        self.state.say(self.view, &node.0, &line);
         Ok(true)
     }
 
@@ -133,8 +159,9 @@ impl<'a> Carrier<'a> {
         let mut record = ClusterRecord::clone(&self.view.record);
         record.dirty.insert(node.0.clone());
         let kind = self.view.facts.change.as_ref().map(|it| it.kind);
-        let failed =
-            (kind == Some(ChangeKind::Join)).then(|| self.state.join_failed(self.view, node));
+        let reason = self.reason(reason::undone);
+        let failed = (kind == Some(ChangeKind::Join))
+            .then(|| self.state.join_failed(self.view, node, &reason));
         let transaction = self
             .release("membership-abandon", node)
             .unchanged(Key::cluster(&record.name), self.view.stored)
@@ -142,7 +169,7 @@ impl<'a> Carrier<'a> {
         let transaction = super::history::record(&self.state.shared.store, transaction, failed);
         self.state.commit(transaction).await?;
         let line = match kind {
-            Some(ChangeKind::Found) => "its disk is empty: the cluster is formed from the start",
+            Some(ChangeKind::Found) => "the cluster is formed from the start",
             Some(
                 ChangeKind::Join
                 | ChangeKind::DropGhost
@@ -152,7 +179,8 @@ impl<'a> Carrier<'a> {
             )
             | None => "its join was given up; nothing of it is left in etcd",
         };
-        self.state.say(self.view, &node.0, line);
+        let line = format!("{line}; the membership lock was released: {reason}");
+        self.state.say(self.view, &node.0, &line);
         Ok(true)
     }
 
@@ -230,6 +258,7 @@ impl<'a> Carrier<'a> {
             | SideStep::ConfigureBalancer { .. }
             | SideStep::Finish { .. }
             | SideStep::ApplyManifests { .. }
+            | SideStep::UploadConfig { .. }
             | SideStep::ConfigureNode { .. }
             | SideStep::DeleteNode { .. }
             | SideStep::Reset { .. }

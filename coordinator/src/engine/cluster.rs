@@ -1,6 +1,7 @@
 //! The reconcile loop of one cluster: observe, decide, write, send. The only writer of the cluster's slot and orders.
 
 use super::agents::AgentState;
+use super::interrupt::Interrupts;
 use super::observe::Ended;
 use super::panics;
 use super::patience::Patience;
@@ -98,6 +99,7 @@ pub struct ClusterLoop {
     pub(super) inbox: mpsc::Sender<LoopEvent>,
     /// Nodes that may lack orders which are on record: they have come back, or their queues were full.
     pub(super) owed: BTreeSet<String>,
+    pub(super) interrupts: Interrupts,
     pub(super) told: Told,
     pub(super) paced: BTreeMap<String, Pace>,
     /// Whether something is done about nodes that fall silent.
@@ -158,6 +160,7 @@ impl ClusterLoop {
             asking: Arc::new(Semaphore::new(ASKED_AT_ONCE as usize)),
             inbox,
             owed: BTreeSet::new(),
+            interrupts: Interrupts::default(),
             told: Told::default(),
             paced: BTreeMap::new(),
             closely: false,

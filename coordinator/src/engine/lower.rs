@@ -56,6 +56,7 @@ pub fn timeout_seconds(kind: StepKind) -> u32 {
         StepKind::JoinWorker => 480,
         StepKind::ConfigureBalancer => 60,
         StepKind::ApplyManifests => MANIFEST_WAIT_SECONDS + 60,
+        StepKind::UploadConfig => 120,
         StepKind::ConfigureNode => 60,
         StepKind::DeleteNode => 60,
         StepKind::Reset => 300,
@@ -123,7 +124,7 @@ impl Ground<'_> {
     pub fn side(&self, step: &SideStep) -> Option<Action> {
         let spec = &self.record.spec;
         let name = |node: &NodeName| node.0.clone();
-        let digest = |node: &NodeName| wants::digest(&(&self.record.id, &node.0)).0;
+        let digest = |node: &NodeName| wants::once(self.record, node);
         let intent = self.intent;
         Some(match step {
             SideStep::Preflight { node } => {
@@ -139,7 +140,7 @@ impl Ground<'_> {
                 digest: digest(node),
             }),
             SideStep::Prepare { node, .. } => Action::PrepareMember(PrepareMember {
-                digest: digest(node),
+                digest: wants::prepared(self.record, node),
             }),
             SideStep::Finish { node } => Action::FinishMember(FinishMember {
                 digest: digest(node),
@@ -156,6 +157,9 @@ impl Ground<'_> {
                     .iter()
                     .filter(|it| it.member || it.worker)
                     .count() as u32,
+            }),
+            SideStep::UploadConfig { .. } => Action::UploadConfig(UploadConfig {
+                previous_documents: self.record.uploaded_documents.clone()?,
             }),
             SideStep::ConfigureNode { node, .. } => Action::ConfigureNode(ConfigureNode {
                 digest: intent
@@ -270,7 +274,7 @@ impl Ground<'_> {
         match step {
             MembershipStep::Found { node } => Action::Init(Init {
                 until_etcd: true,
-                digest: wants::digest(&(&self.record.id, &node.0)).0,
+                digest: wants::once(self.record, node),
             }),
             MembershipStep::Add {
                 node,

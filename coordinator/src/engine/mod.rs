@@ -7,7 +7,7 @@
 //! ```
 //!
 //! - [`observe`]: reports to facts; [`lower`]: steps to orders: the two places where wire and planner types meet.
-//! - [`cluster`]: the loop; [`rounds`]: what it does again and again; [`panics`]: what it outlives; [`view`]: what it looks at; [`pace`]: how often nodes report; [`carry`]: begins steps; [`settle`]: takes results; [`results`]: what failed or is lost; [`patience`]: operations that fail; [`cancel`]: or that an operator cancels; [`telling`]: tells watchers.
+//! - [`cluster`]: the loop; [`rounds`]: what it does again and again; [`panics`]: what it outlives; [`view`]: what it looks at; [`pace`]: how often nodes report; [`carry`]: begins steps; [`settle`]: takes results; [`results`]: what failed or is lost; [`patience`]: operations that fail; [`cancel`]: or that an operator cancels; [`interrupt`]: ends orders early; [`telling`]: tells watchers.
 //! - [`set_up`]: steps that need something of members first; [`wishes`]: records, decoded once.
 //! - [`newcomer`]: what others see of one, [`reach`]: the ports that nodes need of each other, [`images`]: which no artifact holds.
 //! - [`balancer`]: a load balancer's configuration; [`endpoint`]: the endpoint's moves and the certificates; [`leaving`]: nodes that go; [`recovery`]: a quorum that is lost;
@@ -39,6 +39,7 @@ mod handle;
 mod history;
 pub mod homes;
 mod images;
+mod interrupt;
 mod isolation;
 mod leaving;
 pub mod lower;

@@ -17,6 +17,9 @@ pub const FRESH_AT_WORK_MS: u64 = 6_000;
 /// At rest reports come every 15 s: three of them may be missed.
 pub const FRESH_AT_REST_MS: u64 = 45_000;
 
+/// An agent abandons an observation that takes longer than this.
+const OLDEST_OBSERVATION_MS: u64 = 30_000;
+
 /// All that facts are made of.
 pub struct Sources<'a> {
     pub record: &'a ClusterRecord,
@@ -67,6 +70,36 @@ impl Ended {
     }
 }
 
+/// A learner that etcd has confirmed adding.
+#[derive(Clone, Debug)]
+pub struct Added {
+    pub member: u64,
+    /// The node that made the call, and the end of its order.
+    pub via: String,
+    pub ended: Ended,
+}
+
+impl Added {
+    /// Discards the views whose member list is older than the add. The time a report arrives does not show that: an agent may have read
+    /// the list before the add, or from a follower that had not applied it yet. Such a list would end the join, and the learner would
+    /// then be dropped as a leftover.
+    fn discard_older(&self, sources: &Sources<'_>, views: &mut Vec<(&str, &EtcdView)>) {
+        let lacks = |view: &EtcdView| {
+            !view.members.is_empty() && view.members.iter().all(|it| it.id != self.member)
+        };
+        // The member that made the call has applied the add. If a later report of its agent lacks the learner, it has been removed.
+        let agent = sources.agents.get(&self.via);
+        let later = self.ended.report > 0 && agent.is_some_and(|it| self.ended.is_before(it));
+        let removed = later
+            && views
+                .iter()
+                .any(|(node, it)| *node == self.via && lacks(it));
+        if !removed && sources.now.since(Time(self.ended.at_ms)) <= OLDEST_OBSERVATION_MS {
+            views.retain(|(_, view)| !lacks(view));
+        }
+    }
+}
+
 pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     let mut nodes = BTreeMap::new();
     let mut views: Vec<(&str, &EtcdView)> = Vec::new();
@@ -82,6 +115,9 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         known.etcd_down_since =
             tracker.observe_etcd(&node.name, there.as_ref(), Time(ended.at_ms), sources.now);
         nodes.insert(node.name.clone(), known);
+    }
+    if let Some(added) = &tracker.added {
+        added.discard_older(sources, &mut views);
     }
     tracker.keep_nodes(|name| nodes.contains_key(name));
     let dialers = super::endpoint::observe::dialers(sources);
@@ -132,6 +168,8 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         armed: super::isolation::armed(sources.record, sources.intent),
         dirty_objects: super::orphans::dirty_objects(sources),
         strangers: super::orphans::observe(sources, tracker),
+        config_changed: (sources.record.uploaded_documents.as_ref())
+            .is_some_and(|it| *it != sources.record.spec.cluster.kubeadm_documents),
     }
 }
 
@@ -198,7 +236,7 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     let Some(report) = fresh_report(sources, agent) else {
         return facts;
     };
-    let marks = marks(sources, report);
+    let marks = marks(sources, name, report);
     facts.etcd_running = Observed::Known(report.etcd.as_ref().is_some_and(|view| view.running));
     if let Some(kube) = &report.kube {
         facts.api_ready = Observed::Known(kube.api_ready);
@@ -214,10 +252,11 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
 }
 
 /// Since which protocol agents know it.
-const SINCE: [(Skill, u32); 3] = [
+const SINCE: [(Skill, u32); 4] = [
     (Skill::HandOver, 1),
     (Skill::Unstarted, 1),
     (Skill::Drill, 2),
+    (Skill::UploadConfig, 3),
 ];
 
 fn lacks(agent: &AgentState) -> BTreeSet<Skill> {
@@ -236,7 +275,7 @@ fn preflight_fatal(sources: &Sources<'_>, name: &NodeName) -> Vec<String> {
     }
 }
 
-fn marks(sources: &Sources<'_>, report: &NodeReport) -> Marks {
+fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marks {
     let none = quorate_proto::v1::Marks::default();
     let wire = report.marks.as_ref().unwrap_or(&none);
     let ours = !wire.cluster_id.is_empty() && wire.cluster_id == sources.record.id;
@@ -249,6 +288,9 @@ fn marks(sources: &Sources<'_>, report: &NodeReport) -> Marks {
         authority: set(&wire.authority),
         founded: set(&wire.init),
         prepared: set(&wire.prepared),
+        outdated: set(&wire.prepared)
+            && !set(&wire.finished)
+            && super::wants::is_outdated(sources.record, name, &wire.prepared),
         finished: set(&wire.finished),
         worker: set(&wire.worker),
         manifests: Digest(if ours {

@@ -7,16 +7,16 @@ use super::records::ClusterRecord;
 use super::view::View;
 use quorate_planner::endpoint::Rotation;
 use quorate_planner::intent::NodeName;
-use quorate_planner::progress::Phase;
-use quorate_planner::round::{Round, of_file};
+use quorate_planner::progress::{Phase, describe};
+use quorate_planner::round::{Outcome, Round, of_file};
 use quorate_planner::shutdown::AWAITED_MS;
-use quorate_planner::step::{Membership, SideStep};
+use quorate_planner::step::{Membership, SideStep, StepKind};
 use quorate_planner::time::Time;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 
 /// Nodes that a failed operation names: thousands may lack the same package.
-const NAMED: usize = 20;
+pub(super) const NAMED: usize = 20;
 /// For a machine that is yet to be enrolled: somebody installs it meanwhile, and goes home in between.
 const ENROLLED_WITHIN_MS: u64 = 24 * 60 * 60 * 1_000;
 /// For the membership change of a cancelled operation: a joiner without its etcd is given up after half a minute. What stands still for longer
@@ -39,17 +39,15 @@ impl Patience {
             self.since = None;
         }
         let since = *self.since.get_or_insert(view.now);
-        !moves && !ends_by_word(&view.record) && view.now.since(since) >= most(view)
+        !moves && !ends_by_word(&view.record) && view.now.since(since) >= most(view, round)
     }
 }
 
 /// For how long nothing may move.
-fn most(view: &View) -> u64 {
+fn most(view: &View, round: &Round) -> u64 {
     if view.cancelled_by().is_some() {
-        return match view.slot {
-            Some(_) => SLOT_STANDS_MS,
-            None => 0,
-        };
+        let may_complete = view.slot.is_some() && round.outcome == Outcome::Working;
+        return if may_complete { SLOT_STANDS_MS } else { 0 };
     }
     let mut nodes = view.intent.nodes.iter();
     match nodes.all(|node| view.facts.node(&node.name).enrolled) {
@@ -151,14 +149,22 @@ pub(super) fn cancelled(view: &View, who: &str) -> Problem {
         None => "finished steps stay, and are not repeated if it is asked for again\na node that is not to join after all: quorate node remove NAME"
             .to_owned(),
     };
+    let stopped = view.facts.troubles.iter().filter(|it| it.permanent);
+    let stopped = stopped.map(|it| format!("{}: not finished: {}", it.subject, describe(it.kind)));
     Problem::new("operation-cancelled", format!("cancelled by {who}"))
         .at(view.record.name.clone())
+        .because(stopped.take(NAMED).collect::<Vec<_>>().join("\n         "))
         .next(next)
 }
 
-/// A node that was drained and stays after all is still cordoned.
+/// A node that was drained, or whose drain was cancelled, and that stays after all is still cordoned.
 pub(super) fn with_uncordon(view: &View, after: &ClusterRecord, problem: Problem) -> Problem {
-    let drained = view.record.leaving.as_ref().filter(|it| it.drained);
+    let interrupted = |node| {
+        let drain = view.facts.trouble(StepKind::Drain, node);
+        drain.is_some_and(|it| it.permanent)
+    };
+    let leaving = view.record.leaving.as_ref();
+    let drained = leaving.filter(|it| it.drained || interrupted(&it.node));
     let Some(stays) = drained.filter(|_| after.leaving.is_none()) else {
         return problem;
     };

@@ -18,6 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAMED: usize = 20;
 /// Nodes that the record of an operation lists: hundreds of these records are kept.
 const NODES_KEPT: usize = 100;
+const KUBELET: &str = "KubeletConfiguration.";
+const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
 
 /// The settings in effect where they differ from the file's. Empty until such a setting changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +27,7 @@ const NODES_KEPT: usize = 100;
 pub struct InEffect {
     install: Groups,
     kubeadm: Groups,
-    /// The documents from which the bootstrap made the cluster's own objects, such as the kubelet's and kube-proxy's ConfigMaps.
+    /// The documents from which the bootstrap or a later upload made the cluster's own objects, such as the kubelet's and kube-proxy's ConfigMaps.
     bootstrap: Option<Settings>,
     /// The documents changed before the bootstrap had made these objects.
     bootstrapping: bool,
@@ -109,8 +111,8 @@ fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
 /// What is in effect after `done` has succeeded, if that changes it.
 pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -> Option<InEffect> {
     let joins = matches!(done.step, StepKind::Finish | StepKind::JoinWorker);
-    let relevant = joins || matches!(done.step, StepKind::Install | StepKind::Found);
-    if !relevant || record.in_effect == InEffect::default() {
+    let others = [StepKind::Install, StepKind::Found, StepKind::UploadConfig];
+    if !(joins || others.contains(&done.step)) || record.in_effect == InEffect::default() {
         return None;
     }
     let node = &done.subject;
@@ -119,6 +121,21 @@ pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -
         let wanted = &intent.node(&NodeName(node.clone()))?.wants.install;
         if install.digest == wanted.0 {
             after.install.remove(node);
+        }
+    } else if done.step == StepKind::UploadConfig {
+        let uploaded = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
+        let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
+        let before = after.bootstrap.as_ref().unwrap_or(&current);
+        let objects = keeping(BOOTSTRAP_TOKENS, before, uploaded);
+        after.bootstrap = (objects != current).then_some(objects);
+    } else if done.step == StepKind::JoinWorker {
+        // A worker takes its kubelet settings from the ConfigMap, which an older agent does not update.
+        let used = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
+        let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
+        let has = keeping(KUBELET, after.bootstrap.as_ref().unwrap_or(&current), used);
+        after.kubeadm.remove(node);
+        if has != current {
+            after.kubeadm.add(node, &has);
         }
     } else if joins {
         // The order may be older than the file.
@@ -140,11 +157,18 @@ pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -
     (after != record.in_effect).then_some(after)
 }
 
+/// `new`, except that the settings whose names start with `prefix` are those of `old`.
+fn keeping(prefix: &str, old: &Settings, mut new: Settings) -> Settings {
+    new.retain(|name, _| !name.starts_with(prefix));
+    let kept = old.iter().filter(|(name, _)| name.starts_with(prefix));
+    new.extend(kept.map(|(name, value)| (name.clone(), value.clone())));
+    new
+}
+
 /// How a setting can still reach the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Remedy {
     ReplaceNodes,
-    KubeletConfigMap,
     ClusterObjects,
 }
 
@@ -172,12 +196,6 @@ pub fn of(record: &ClusterRecord) -> Vec<PendingSettings> {
     for setting in settings::differences(bootstrap, &documents) {
         if is_cluster_wide(setting) {
             lacking.insert((Remedy::ClusterObjects, setting), Vec::new());
-        } else if setting.starts_with("KubeletConfiguration.") {
-            let nodes = spec.nodes.iter().map(|node| &node.config);
-            for worker in nodes.filter(|node| node.worker && !node.member) {
-                let key = (Remedy::KubeletConfigMap, setting);
-                lacking.entry(key).or_default().push(&worker.name);
-            }
         }
     }
     let mut by_nodes: BTreeMap<(Remedy, Vec<&str>), Vec<&str>> = BTreeMap::new();
@@ -203,7 +221,7 @@ pub fn abridged(record: &ClusterRecord) -> Vec<PendingSettings> {
 fn is_applied_on(setting: &str, node: &NodeConfig) -> bool {
     match setting.split('.').next().unwrap_or_default() {
         "install" => true,
-        "kubernetes" => node.member || node.worker,
+        "kubernetes" | "KubeletConfiguration" => node.member || node.worker,
         "JoinConfiguration" => node.worker && !node.member,
         _ if setting == IMAGE_REPOSITORY => node.member,
         _ => node.member && !is_cluster_wide(setting),
@@ -218,7 +236,7 @@ fn is_cluster_wide(setting: &str) -> bool {
         "KubeProxyConfiguration.",
         "ClusterConfiguration.dns.",
         "ClusterConfiguration.proxy.",
-        "InitConfiguration.bootstrapTokens",
+        BOOTSTRAP_TOKENS,
         IMAGE_REPOSITORY,
     ];
     PREFIXES.iter().any(|prefix| setting.starts_with(prefix))
@@ -231,14 +249,10 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
             "A node keeps the settings that it joined with. Replace these nodes one at a time (quorate node replace NODE), or change the \
              file back",
         ),
-        Remedy::KubeletConfigMap => (
-            listed(nodes),
-            "Workers, also new ones, take kubelet settings from the ConfigMap kube-system/kubelet-config, which quorate writes only at \
-             bootstrap. Change the file back; for new workers, JoinConfiguration can carry kubelet arguments or patches",
-        ),
         Remedy::ClusterObjects => (
             "any node".to_owned(),
-            "quorate sets up kube-proxy, CoreDNS and bootstrap tokens only at bootstrap. Change the file back, and edit them with kubectl",
+            "quorate updates kube-proxy and CoreDNS only before the next join or add-on, and creates bootstrap tokens only at bootstrap. \
+             To change them now, edit them with kubectl",
         ),
     };
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();

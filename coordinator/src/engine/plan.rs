@@ -144,7 +144,12 @@ pub fn consider(
         .collect();
     refusals.extend(taken_nodes(shared, &spec));
     let mut record = match existing.clone() {
-        Some(old) => ClusterRecord { spec, ..old },
+        Some(old) => ClusterRecord {
+            spec,
+            uploaded_documents: (old.uploaded_documents)
+                .or(Some(old.spec.cluster.kubeadm_documents)),
+            ..old
+        },
         None => new_record(shared, spec),
     };
     let intent = wants::intent(&record);
@@ -221,6 +226,7 @@ fn new_record(shared: &Shared, spec: Spec) -> ClusterRecord {
         applied: None,
         remembered: BTreeMap::new(),
         in_effect: pending_settings::InEffect::default(),
+        uploaded_documents: None,
     }
 }
 

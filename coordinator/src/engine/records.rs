@@ -90,6 +90,9 @@ pub struct ClusterRecord {
     /// Settings that joined nodes have kept although the file has changed.
     #[serde(default)]
     pub in_effect: InEffect,
+    /// The `kubernetes.config` that kubeadm's ConfigMaps were written from. None: the one in `spec`.
+    #[serde(default)]
+    pub uploaded_documents: Option<Vec<String>>,
 }
 
 /// The terms on which nodes stop their own pods when nobody can see them.

@@ -11,6 +11,7 @@ use quorate_planner::intent::NodeName;
 use quorate_planner::joining::JOINER_SILENT_MS;
 use quorate_planner::step::StepKind;
 use quorate_planner::time::Time;
+use quorate_proto::problem::ORDER_CANCELLED;
 use quorate_proto::v1::{OrderResult, Problem};
 
 /// Pauses before the second and the third try: most hiccups pass in seconds.
@@ -28,6 +29,9 @@ const NOT_YET: [&str; 3] = ["learner-not-ready", "learner-not-started", "order-t
 pub(super) fn is_not_yet(step: StepKind, problem: &Problem) -> bool {
     step == StepKind::PromoteMember && NOT_YET.contains(&problem.code.as_str())
 }
+
+/// Steps that start a control plane and are also ordered when no operation is under way.
+pub(super) const RUN_AT_REST: [StepKind; 2] = [StepKind::Found, StepKind::Finish];
 
 /// Troubles of before a restart, after which the time of day may be an earlier one: no pause is longer than it was.
 pub(super) fn resumed(troubles: &[Trouble], now: Time) -> Vec<Trouble> {
@@ -60,12 +64,17 @@ impl ClusterLoop {
         for line in &result.log_tail {
             self.say(view, &pending.subject, &format!("  | {line}"));
         }
-        self.trouble(
-            pending.step,
-            &NodeName(pending.subject.clone()),
-            problem.to_string(),
-            view.now,
-        );
+        // An order of an earlier operation ran with what this one may have corrected.
+        let operation = view.operation.as_ref();
+        let earlier = operation.is_some_and(|it| it.id != pending.order.operation);
+        let cancelled = problem.code == ORDER_CANCELLED;
+        let permanent = cancelled || (problem.is_permanent() && pending.step.brings_up());
+        if earlier && permanent {
+            return;
+        }
+        let subject = NodeName(pending.subject.clone());
+        let trouble = self.trouble(pending.step, &subject, problem.to_string(), view.now);
+        trouble.permanent = permanent;
         if pending.step == StepKind::Probe {
             self.give_up_proof(view.record.spec.probes);
         }
@@ -82,7 +91,13 @@ impl ClusterLoop {
         }
     }
 
-    pub(super) fn trouble(&mut self, kind: StepKind, subject: &NodeName, error: String, now: Time) {
+    pub(super) fn trouble(
+        &mut self,
+        kind: StepKind,
+        subject: &NodeName,
+        error: String,
+        now: Time,
+    ) -> &mut Trouble {
         let attempts = match self
             .troubles
             .iter()
@@ -100,24 +115,21 @@ impl ClusterLoop {
             retry_at: now.plus(pause),
             permanent: false,
         });
+        let last = self.troubles.len() - 1;
+        &mut self.troubles[last]
     }
 
     /// The join as a whole counts once, whichever of its orders failed how often.
-    pub(super) fn join_failed(&mut self, view: &View, node: &NodeName) -> Step {
+    pub(super) fn join_failed(&mut self, view: &View, node: &NodeName, reason: &str) -> Step {
         let parts = [StepKind::StartMember, StepKind::PromoteMember];
-        let last = self
-            .troubles
-            .iter()
-            .rev()
-            .find(|t| &t.subject == node && parts.contains(&t.kind));
-        let error = last.map_or_else(
-            || "it fell silent while it joined".to_owned(),
-            |t| t.last_error.clone(),
-        );
-        self.troubles
-            .retain(|t| !(&t.subject == node && parts.contains(&t.kind)));
+        let is_part = |it: &Trouble| &it.subject == node && parts.contains(&it.kind);
+        let last = self.troubles.iter().rfind(|it| is_part(it));
+        let error = last.map_or(reason, |it| &it.last_error).to_owned();
+        let permanent = last.is_some_and(|it| it.permanent);
+        self.troubles.retain(|it| !is_part(it));
         let problem = Problem::new("join-abandoned", "the join was abandoned").because(&error);
-        self.trouble(StepKind::AddMember, node, error, view.now);
+        self.trouble(StepKind::AddMember, node, error, view.now)
+            .permanent = permanent;
         let operation = view.operation.as_ref();
         Step::failed(operation, StepKind::AddMember, &node.0, problem, view.now)
     }
@@ -170,6 +182,7 @@ impl ClusterLoop {
         let mut owed = std::mem::take(&mut self.owed);
         owed.retain(|node| view.agents.get(node).is_some_and(|it| it.connected));
         for pending in view.pending.values().filter(|it| owed.contains(&it.on)) {
+            self.interrupts.sent.remove(&pending.order.id);
             // Agents refuse orders of an earlier run of the coordinator; the order is still the one on record.
             let mut order = pending.order.clone();
             order.epoch = self.shared.epoch;
@@ -221,7 +234,11 @@ impl ClusterLoop {
         self.commit(forget_old(&self.shared.store, transaction)?)
             .await?;
         self.tell_end(&operation);
-        self.troubles.clear();
+        // What has just failed for good, or was cancelled, is not retried in the background. The next operation tries it again.
+        self.troubles.retain(|it| {
+            let exhausted = it.kind == StepKind::Finish && it.given_up();
+            exhausted || (it.permanent && RUN_AT_REST.contains(&it.kind))
+        });
         self.proven.clear();
         Ok(())
     }
@@ -282,6 +299,7 @@ fn is_lost(view: &View, pending: &OrderRecord, started_ms: u64) -> bool {
         | StepKind::Finish
         | StepKind::JoinWorker
         | StepKind::ApplyManifests
+        | StepKind::UploadConfig
         | StepKind::ConfigureNode
         | StepKind::Reset
         | StepKind::Found => node.connected && age > overdue,

@@ -28,6 +28,7 @@ impl ClusterLoop {
                 return Ok(());
             };
             self.redeliver(&view);
+            self.interrupt_orders(&view);
             if self.note_nodes(&view).await?
                 || self.note_recalled(&view).await?
                 || self.note_formed(&view).await?
@@ -180,6 +181,7 @@ fn allowed_at_rest(view: &View, step: &SideStep) -> bool {
         | SideStep::Prepare { .. }
         | SideStep::JoinWorker { .. }
         | SideStep::ApplyManifests { .. }
+        | SideStep::UploadConfig { .. }
         | SideStep::ConfigureNode { .. }
         | SideStep::DeleteNode { .. }
         | SideStep::SetNames { .. }

@@ -4,7 +4,7 @@
 use super::cluster::ClusterLoop;
 use super::examined;
 use super::history::{self, Step};
-use super::observe::Ended;
+use super::observe::{Added, Ended};
 use super::pending_settings;
 use super::records::*;
 use super::shared::stored;
@@ -103,6 +103,15 @@ impl ClusterLoop {
                 report: it.done.report,
             };
             self.note_end(&it.node, pending.step, ended);
+            if pending.step == StepKind::AddMember && result.member_id != 0 {
+                self.tracker.added = Some(Added {
+                    member: result.member_id,
+                    via: it.node.clone(),
+                    ended,
+                });
+            } else if matches!(pending.step, StepKind::RemoveMember | StepKind::Recover) {
+                self.tracker.added = None;
+            }
             if is_membership(pending.step) {
                 self.hurry_members(view);
             }
@@ -246,6 +255,21 @@ impl ClusterLoop {
                     record.applied = Some(order.digest.clone());
                 }
             }
+            StepKind::Finish | StepKind::UploadConfig => {
+                // The bootstrap node creates the ConfigMaps when it finishes.
+                let record = &view.record;
+                let bootstraps =
+                    !record.formed && record.founder.as_ref() == Some(&pending.subject);
+                if record.spec.is_kubeadm()
+                    && (bootstraps || pending.step == StepKind::UploadConfig)
+                {
+                    let record = changes
+                        .record
+                        .get_or_insert_with(|| ClusterRecord::clone(record));
+                    let cluster = pending.order.cluster.as_ref();
+                    record.uploaded_documents = cluster.map(|it| it.kubeadm_documents.clone());
+                }
+            }
             StepKind::Probe => {
                 self.proven.insert(NodeName(pending.subject.clone()));
             }
@@ -259,7 +283,6 @@ impl ClusterLoop {
             | StepKind::ConfigureBalancer
             | StepKind::CreateAuthority
             | StepKind::Prepare
-            | StepKind::Finish
             | StepKind::JoinWorker
             | StepKind::ConfigureNode
             | StepKind::Found

@@ -27,6 +27,7 @@ impl ArtifactChoice for NoArtifacts {
 }
 
 mod beginning_anew;
+mod crash_loops;
 mod dying;
 mod first_reports;
 mod founding;

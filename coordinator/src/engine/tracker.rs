@@ -28,6 +28,8 @@ pub struct Tracker {
     dialed: Option<u64>,
     /// Since when the load balancers have been without the node that leaves.
     out: Option<Time>,
+    /// The learner that was added last, unless a member has been removed since.
+    pub(super) added: Option<super::observe::Added>,
     pub(super) lives: super::dead::Witnesses,
     /// Node objects of no node of the file: since when.
     strangers: BTreeMap<NodeName, Time>,

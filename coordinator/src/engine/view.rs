@@ -99,6 +99,14 @@ impl ClusterLoop {
             self.proxies.clear();
             self.troubles = results::resumed(&operation.troubles, Time(self.shared.now_ms()));
         }
+        if operation
+            .as_ref()
+            .is_some_and(|it| it.cancelled_by.is_some())
+        {
+            for trouble in &mut self.troubles {
+                trouble.permanent |= results::RUN_AT_REST.contains(&trouble.kind);
+            }
+        }
         let pending = self.reader.orders.look(&self.shared.store);
         Ok(Some(Durable {
             record: wish.record,

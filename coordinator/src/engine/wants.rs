@@ -118,6 +118,24 @@ fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut Alike) -> No
     }
 }
 
+/// The completion marker of a step that a node runs once for its cluster.
+pub fn once(record: &ClusterRecord, node: &NodeName) -> String {
+    digest(&(&record.id, &node.0)).0
+}
+
+/// The completion marker of a control plane's preparation, which is repeated if `kubernetes.config` changes before the node has joined.
+pub fn prepared(record: &ClusterRecord, node: &NodeName) -> String {
+    match record.spec.is_kubeadm() {
+        true => digest(&(&record.id, &node.0, &record.spec.cluster.kubeadm_documents)).0,
+        false => once(record, node),
+    }
+}
+
+/// A marker that an earlier release wrote does not identify the configuration, and counts as current.
+pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> bool {
+    marker != prepared(record, node) && marker != once(record, node)
+}
+
 /// Labels, taints and zone of a Kubernetes node; nothing to do where there are none.
 fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     let (spec, config) = (&record.spec, &node.config);

@@ -1,5 +1,6 @@
 //! A small world for the engine's tests: agents that carry out orders on a pretended etcd, can die, and answer twice if asked twice.
 
+mod config;
 mod endpoint;
 mod etcd;
 mod orders;
@@ -46,6 +47,15 @@ pub struct Node {
     pub told_ahead_ms: i64,
     /// Dies instead of carrying out an order of this kind.
     pub dies_at: Option<&'static str>,
+    /// Orders of this kind report a crash loop while the configuration is broken.
+    pub crashes_at: Option<&'static str>,
+    /// Orders of this kind wait until they are cancelled.
+    pub hangs_at: Option<&'static str>,
+    /// Its etcd exits right after it was started.
+    pub etcd_exits: bool,
+    /// The `kubernetes.config` that it runs with, and that its etcd was started with.
+    pub config: String,
+    pub etcd_config: String,
     /// Refuses orders of this kind.
     pub refuses: Option<&'static str>,
     /// Its agent is silent, and the rest of it lives.
@@ -79,6 +89,14 @@ pub struct State {
     next_id: u64,
     /// Orders that were carried out: node and kind.
     pub done: Vec<(String, String)>,
+    /// Orders that were delivered, likewise.
+    pub received: Vec<(String, String)>,
+    cancelled: BTreeSet<String>,
+    /// The `kubernetes.config` in kubeadm's ConfigMaps.
+    pub config_maps: String,
+    /// For this long after an add, reports show the member list from before it.
+    pub list_delay_ms: u64,
+    added_ms: u64,
     /// The most members at any time that were learners or not started.
     pub worst_in_flight: usize,
     pub events: Option<mpsc::Sender<AgentEvent>>,
@@ -206,7 +224,10 @@ fn leader(state: &State) -> Option<u64> {
 
 /// Once its certificate has ended nobody connects to a member, its own agent neither.
 fn etcd_view(state: &State, name: &str, now: u64) -> Option<EtcdView> {
-    let node = state.nodes.get(name).filter(|n| n.etcd_started)?;
+    let node = state
+        .nodes
+        .get(name)
+        .filter(|n| n.etcd_started && !n.etcd_exits)?;
     let ended = |node: &Node| i64::try_from(now / 1_000).is_ok_and(|now| ends_unix(node) <= now);
     if ended(node) {
         return Some(EtcdView::default());
@@ -218,6 +239,8 @@ fn etcd_view(state: &State, name: &str, now: u64) -> Option<EtcdView> {
     };
     let voters = state.members.iter().filter(|m| !m.learner).count();
     let quorum = state.members.iter().filter(lives).count() > voters / 2;
+    let stale = now < state.added_ms + state.list_delay_ms;
+    let listed = |m: &&EtcdMember| quorum && !(stale && m.learner);
     Some(EtcdView {
         running: true,
         cluster_id: 7,
@@ -228,7 +251,7 @@ fn etcd_view(state: &State, name: &str, now: u64) -> Option<EtcdView> {
         revision: 1_000,
         learner: me.is_some_and(|m| m.learner),
         linearizable: quorum && me.is_some_and(|m| !m.learner),
-        members: state.members.iter().filter(|_| quorum).cloned().collect(),
+        members: state.members.iter().filter(listed).cloned().collect(),
         alarms_known: true,
         peers_known: !node.suspects.is_empty(),
         peers_away: (state.members.iter())
@@ -347,6 +370,9 @@ impl Agents for World {
             if !node.old {
                 node.isolation.clone_from(&pace.isolation);
             }
+        }
+        if let Some(coordinator_message::Message::Cancel(order)) = &message.message {
+            self.state().cancelled.insert(order.id.clone());
         }
         let Some(coordinator_message::Message::Delivery(delivery)) = message.message else {
             return Ok(());

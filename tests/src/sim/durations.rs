@@ -54,7 +54,7 @@ const fn real_ms(action: &Action) -> u64 {
         Action::SetServingNames(_) => 500,
         Action::ProbeEndpoint(_) | Action::TryPorts(_) => 100,
         // Three objects, and the controller manager's signatures on one of them.
-        Action::SetClusterEndpoint(_) => 500,
+        Action::SetClusterEndpoint(_) | Action::UploadConfig(_) => 500,
         // The kubelet starts anew and renews its Lease.
         Action::SetNodeEndpoint(_) => 1_500,
         // Ten pods end, are made anew and become ready.

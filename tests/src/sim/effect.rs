@@ -70,6 +70,7 @@ pub(super) fn carry_out(
         | Action::SendSnapshot(_)
         | Action::TaintNode(_)
         | Action::UntaintNode(_)
+        | Action::UploadConfig(_)
         | Action::ApproveServing(_) => {}
         Action::StopServing(_) => machine(state, name)?.etcd_started = false,
         Action::DrainNode(_) | Action::HandOver(_) => {}

@@ -246,7 +246,7 @@ async fn serve(here: &Here, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &m
                         pace = asked;
                     }
                     Some(Theirs::Goodbye(_)) => return,
-                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_)) | None => {}
+                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_) | Theirs::Cancel(_)) | None => {}
                 }
             }
             () = outbox.changed() => {

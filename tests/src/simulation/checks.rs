@@ -392,6 +392,7 @@ pub fn membership_subject(action: &Action) -> Option<String> {
         | Action::SetNodeEndpoint(_)
         | Action::RestartKubeProxy(_)
         | Action::RenewCertificates(_)
+        | Action::UploadConfig(_)
         | Action::ApproveServing(_) => None,
     }
 }

@@ -298,6 +298,7 @@ async fn act(worker: &Worker, order: &Order, material: Option<JoinMaterial>) -> 
         | Action::SetClusterEndpoint(_)
         | Action::SetNodeEndpoint(_)
         | Action::RestartKubeProxy(_)
+        | Action::UploadConfig(_)
         | Action::ApproveServing(_) => {
             let problem = Problem::new("order-misdirected", "not of an etcd cluster");
             return Ok(Err(problem));

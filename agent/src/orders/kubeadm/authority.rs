@@ -2,7 +2,7 @@
 
 use super::config::Config;
 use super::layout::Layout;
-use super::{claim, images, pki};
+use super::{claim, images, pki, reconfigure};
 use crate::context::{Context, Done, Outcome};
 use crate::marks;
 use quorate_proto::v1::CreateAuthority;
@@ -19,6 +19,7 @@ pub async fn run(context: &Context, action: &CreateAuthority) -> Done {
             pki::make(context, &config, present.as_ref()),
             images::complete(context, &config)
         )?;
+        reconfigure::record(context, &config)?;
     }
     marks::update(&context.paths, |marks| {
         marks.authority = action.digest.clone();

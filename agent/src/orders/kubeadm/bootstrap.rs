@@ -49,7 +49,7 @@ async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
     Ok(())
 }
 
-async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
+pub async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
     if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
         phase(context, &["addon", addon], config).await?;
     }

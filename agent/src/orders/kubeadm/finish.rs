@@ -6,6 +6,7 @@ mod controllers;
 use super::config::Config;
 use super::layout::Layout;
 use super::phase::phase;
+use super::reconfigure::{self, Role};
 use super::{bootstrap, claim, kubelet, mark, ready, root_kubeconfig};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
@@ -23,6 +24,14 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     let marks = marks::load(&context.paths)?;
     // A founder that has joined again was prepared like any other.
     let founds = !marks.init.is_empty() && marks.prepared.is_empty() && marks.finished.is_empty();
+    if marks.finished.is_empty() {
+        let role = if founds {
+            Role::Bootstrap
+        } else {
+            Role::Joining
+        };
+        reconfigure::run(context, &config, role).await?;
+    }
     match founds {
         true => first(context, &config).await?,
         false => further(context, &config).await?,

@@ -4,6 +4,7 @@
 use super::config::Config;
 use super::layout::Layout;
 use super::phase::phase;
+use super::reconfigure::{self, Role};
 use super::{claim, etcd_data, finish, kubelet, member};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
@@ -18,7 +19,11 @@ pub async fn run(context: &Context, action: &Init) -> Done {
         return Ok(Outcome::done());
     }
     let config = Config::build(context.cluster()?, context.node()?)?;
+    if !reconfigure::is_current(context, &config)? {
+        reconfigure::serving_certificates(context, &config, Role::Bootstrap).await?;
+    }
     start(context, &config).await?;
+    reconfigure::record(context, &config)?;
     member::healthy(context, &config).await?;
     if !action.until_etcd {
         finish::first(context, &config).await?;

@@ -12,6 +12,7 @@
 //! - [`member`]: whose data etcd's folder holds; [`etcd_data`]: no etcd without it;
 //! - [`recover`]: a cluster of one; [`etcd_pod`]: etcd's manifest for it (pure);
 //! - [`remains`]: what a reset removes, with `sandboxes`, `kubelet_data`, `cni` and [`firewall`]; [`root_kubeconfig`]: kubectl for root;
+//! - [`reconfigure`], [`upload_config`]: a corrected configuration, on a control plane and in the ConfigMaps;
 //! - [`containers`]: ends them where no kubelet does;
 //! - [`approve`]: what kubelets ask for; [`static_pod`]: starts a component anew, [`due`]: and which ones are to be.
 
@@ -48,6 +49,7 @@ pub mod phase;
 pub mod pki;
 pub mod prepare;
 pub mod ready;
+mod reconfigure;
 pub mod recover;
 pub mod remains;
 pub mod reset;
@@ -57,6 +59,7 @@ pub mod start;
 pub mod static_pod;
 pub mod stop;
 pub mod token;
+pub mod upload_config;
 pub mod worker;
 
 pub use quorate_proto::kubeadm::{API_PORT, CRI_SOCKET};

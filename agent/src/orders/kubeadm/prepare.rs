@@ -3,7 +3,7 @@
 
 use super::config::Config;
 use super::layout::{Layout, SUPER_ADMIN};
-use super::{claim, images, kubelet, pki};
+use super::{claim, images, kubelet, pki, reconfigure};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::marks;
@@ -27,6 +27,7 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
         )?;
         kubelet::kubeconfigs(context, &config, false).await?;
         kubelet::start(context, &config).await?;
+        reconfigure::record(context, &config)?;
     }
     marks::update(&context.paths, |marks| {
         marks.prepared = action.digest.clone();

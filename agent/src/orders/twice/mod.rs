@@ -65,6 +65,8 @@ table! {
     JoinWorker => Here(vec![kubeadm::join_worker()]),
     ConfigureLoadBalancer => Here(vec![etcd::configure_load_balancer()]),
     ApplyManifests => Here(vec![objects::apply_manifests()]),
+    // Each of its kubeadm phases creates or updates an object.
+    UploadConfig => Elsewhere("agent/src/orders/kubeadm/upload_config.rs", "only_objects_whose_documents_changed_are_written"),
     ConfigureNode => Here(vec![objects::configure_node()]),
     DeleteNode => Here(vec![objects::delete_node()]),
     Reset => Here(vec![etcd::reset(), kubeadm::reset()]),

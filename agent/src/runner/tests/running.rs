@@ -1,6 +1,7 @@
 //! How orders run: bounded, side by side, and across a crash.
 
 use super::*;
+use quorate_proto::problem::ORDER_CANCELLED;
 
 #[tokio::test]
 async fn a_panic_and_a_hang_end_the_order_only() {
@@ -109,6 +110,38 @@ async fn a_check_is_answered_while_another_order_waits() {
     session.deliver(&check, &[]).await;
     assert_eq!(session.done().await.result.expect("result").id, id(2));
     node.script.go.notify_one();
+    drop(session);
+    agent.kill().await;
+}
+
+#[tokio::test]
+async fn a_waiting_order_is_cancelled_and_an_installation_is_not() {
+    let (node, mut coordinator) = Node::new().await;
+    let agent = node.start().await;
+    let mut session = welcomed(&mut coordinator, 1).await;
+    let cancel = |number| {
+        let id = id(number);
+        v1::coordinator_message::Message::Cancel(v1::CancelOrder { id })
+    };
+    let waiting = Order {
+        action: Some(Action::FinishMember(v1::FinishMember::default())),
+        ..install(1, "")
+    };
+    session.deliver(&waiting, &[]).await;
+    while node.script.runs() == 0 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    session.send(cancel(1)).await;
+    assert_eq!(code(&session.done().await), ORDER_CANCELLED);
+    session.acknowledge(&id(1)).await;
+
+    let installation = Order {
+        timeout_seconds: 1,
+        ..install(2, "hang")
+    };
+    session.deliver(&installation, &[]).await;
+    session.send(cancel(2)).await;
+    assert_eq!(code(&session.done().await), "order-timeout");
     drop(session);
     agent.kill().await;
 }

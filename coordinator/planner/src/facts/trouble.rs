@@ -31,6 +31,13 @@ impl Has for Trouble {
 }
 
 impl Trouble {
+    /// Whether the operation ends at once, without waiting for the other nodes.
+    pub fn is_fatal(&self) -> bool {
+        // Workers and add-ons would wait for the upload.
+        let blocks = self.kind == StepKind::UploadConfig && self.given_up();
+        blocks || (self.permanent && self.kind.brings_up())
+    }
+
     pub fn given_up(&self) -> bool {
         let most = match self.kind {
             StepKind::Probe => MAX_PROBES,
@@ -42,6 +49,7 @@ impl Trouble {
             | StepKind::Finish
             | StepKind::JoinWorker
             | StepKind::ApplyManifests
+            | StepKind::UploadConfig
             | StepKind::ConfigureNode
             | StepKind::DeleteNode
             | StepKind::Reset

@@ -164,8 +164,15 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
             facts.founder = Some(node.clone());
             edit(facts, node, |_, marks| marks.authority = true);
         }
-        SideStep::Prepare { node, .. } => edit(facts, node, |_, marks| marks.prepared = true),
-        SideStep::Finish { node } => edit(facts, node, |_, marks| marks.finished = true),
+        SideStep::Prepare { node, .. } => edit(facts, node, |_, marks| {
+            (marks.prepared, marks.outdated) = (true, false);
+        }),
+        SideStep::Finish { node } => {
+            // The bootstrap node creates the ConfigMaps.
+            facts.config_changed &= facts.formed || facts.founder.as_ref() != Some(node);
+            edit(facts, node, |_, marks| marks.finished = true);
+        }
+        SideStep::UploadConfig { .. } => facts.config_changed = false,
         SideStep::JoinWorker { node, .. } => edit(facts, node, |_, marks| marks.worker = true),
         SideStep::ApplyManifests { via } => {
             let want = intent.manifests.clone().unwrap_or_default();
@@ -300,6 +307,7 @@ fn apply_endpoint(facts: &mut Facts, intent: &Intent, step: &SideStep) {
         | SideStep::Finish { .. }
         | SideStep::JoinWorker { .. }
         | SideStep::ApplyManifests { .. }
+        | SideStep::UploadConfig { .. }
         | SideStep::ConfigureNode { .. }
         | SideStep::DeleteNode { .. }
         | SideStep::Drain { .. }

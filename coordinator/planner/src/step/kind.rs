@@ -38,6 +38,7 @@ pub enum StepKind {
     CheckStorage,
     Measure,
     TakeDown,
+    UploadConfig,
 }
 
 impl StepKind {
@@ -63,6 +64,7 @@ impl StepKind {
             | StepKind::TakeDown
             | StepKind::Renew => true,
             StepKind::ApplyManifests
+            | StepKind::UploadConfig
             | StepKind::ConfigureNode
             | StepKind::DeleteNode
             | StepKind::AddMember
@@ -79,6 +81,20 @@ impl StepKind {
             | StepKind::Measure
             | StepKind::ApproveServing => false,
         }
+    }
+
+    /// Whether it is part of bringing up a node or an add-on. If such a step fails permanently, the operation ends at once.
+    pub fn brings_up(self) -> bool {
+        matches!(
+            self,
+            StepKind::Found
+                | StepKind::Prepare
+                | StepKind::AddMember
+                | StepKind::StartMember
+                | StepKind::Finish
+                | StepKind::JoinWorker
+                | StepKind::ApplyManifests
+        )
     }
 
     /// Whether it changes what a rotation looks at.
@@ -100,6 +116,7 @@ impl StepKind {
             | StepKind::Found
             | StepKind::StartMember
             | StepKind::ApplyManifests
+            | StepKind::UploadConfig
             | StepKind::ConfigureNode
             | StepKind::DeleteNode
             | StepKind::AddMember
@@ -139,6 +156,7 @@ impl StepKind {
             | StepKind::Found
             | StepKind::StartMember
             | StepKind::ApplyManifests
+            | StepKind::UploadConfig
             | StepKind::ConfigureNode
             | StepKind::DeleteNode
             | StepKind::AddMember

@@ -204,6 +204,7 @@ impl fmt::Display for WaitingOn {
                 let what = match skill {
                     Skill::HandOver => "hand etcd's leadership over",
                     Skill::Unstarted => "remove only what has never started",
+                    Skill::UploadConfig => "update kubeadm's ConfigMaps",
                     Skill::Drill => "take part in a drill",
                 };
                 write!(

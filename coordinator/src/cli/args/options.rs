@@ -213,7 +213,7 @@ pub enum OperationCommand {
         #[command(flatten)]
         watch: WatchArgs,
     },
-    /// Give an operation up: nothing of it begins any more, and what is in flight is brought to its end
+    /// Cancel an operation: waits and retries stop, and only work that cannot be interrupted is finished
     Cancel {
         /// As `quorate operation list` shows it
         id: String,

@@ -231,6 +231,11 @@ async fn cancelling_waits_for_the_end_whatever_that_is() {
     for (found, last, text) in [
         ("running", event(cancelled, &[]), "cancelled by admin/bob"),
         ("running", ended("done"), "✓ prod"),
+        (
+            "running",
+            ended("done"),
+            "finishes first:\n  n3: installing",
+        ),
         ("failed", ended("failed"), "01k9 had ended before"),
     ] {
         *harness.fake.found.lock().unwrap() = found;

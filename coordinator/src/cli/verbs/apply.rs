@@ -109,6 +109,8 @@ pub async fn operation(session: &Session<'_>, command: OperationCommand) -> Outc
             if answer.operation.as_ref().is_some_and(is_over) {
                 let line = format!("{} had ended before; nothing was changed", clean(&id));
                 session.console.note(line);
+            } else {
+                session.console.note(cancelling(&id, &answer.finishing));
             }
             // That it ends is what was asked for, whatever has come of it by then.
             let exit = follow(client, id, watch, leave).await?;
@@ -119,6 +121,20 @@ pub async fn operation(session: &Session<'_>, command: OperationCommand) -> Outc
             })
         }
     }
+}
+
+fn cancelling(id: &str, finishing: &[String]) -> String {
+    let mut text = format!(
+        "Cancelling {}: waits and retries stop, and no further step starts.",
+        clean(id)
+    );
+    if !finishing.is_empty() {
+        text.push_str("\nThis work cannot be interrupted and finishes first:");
+    }
+    for line in finishing {
+        text.push_str(&format!("\n  {}", clean(line)));
+    }
+    text
 }
 
 fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {

@@ -155,7 +155,8 @@ async fn a_joiner_makes_way_for_its_removal_and_is_told_to_wait() {
         let event = event.expect("an event");
         lines.push(format!("{} {}", event.line_node, event.line));
     }
-    let waits = lines.iter().any(|it| it == "n4 waits for its turn again");
+    let released = "n4 waits for its turn again; the membership lock was released: ";
+    let waits = lines.iter().any(|it| it.starts_with(released));
     assert!(waits, "{lines:?}");
 }
 

@@ -120,6 +120,7 @@ fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
         | SideStep::Finish { .. }
         | SideStep::JoinWorker { .. }
         | SideStep::ApplyManifests { .. }
+        | SideStep::UploadConfig { .. }
         | SideStep::ConfigureNode { .. }
         | SideStep::DeleteNode { .. }
         | SideStep::Reset { .. }
@@ -162,6 +163,7 @@ pub fn action_word(kind: StepKind) -> &'static str {
         StepKind::Finish => "finish",
         StepKind::JoinWorker => "join",
         StepKind::ApplyManifests => "add-ons",
+        StepKind::UploadConfig => "upload-config",
         StepKind::ConfigureNode => "labels",
         StepKind::DeleteNode => "delete-node",
         StepKind::Reset => "reset",

@@ -81,6 +81,7 @@ pub fn change(
         | Action::TryPorts(_)
         | Action::StopNode(_)
         | Action::StartNode(_)
+        | Action::UploadConfig(_)
         | Action::ApproveServing(_) => {}
         Action::RecoverMember(a) => recover(state, name, a),
         Action::HandOver(a) => drop(state.handed_over.insert(a.leader)),

@@ -1,6 +1,6 @@
 //! What orders do to the machines of the world.
 
-use super::{Node, World, endpoint, etcd, etcd_view};
+use super::{Node, World, config, endpoint, etcd, etcd_view};
 use crate::engine::agents::AgentEvent;
 use crate::sessions::Share;
 use quorate_proto::v1::order::Action;
@@ -16,7 +16,11 @@ impl World {
     pub const VOTER: &str = "Voter";
 
     pub(super) async fn carry_out(self: Arc<Self>, name: String, order: Order) {
+        let hangs = config::receive(&mut self.state(), &name, &order);
         tokio::time::sleep(ORDER).await;
+        while hangs && !self.state().cancelled.contains(&order.id) {
+            tokio::time::sleep(ORDER).await;
+        }
         if !self.drill(&name, &order).await {
             return; // delivered again while it runs
         }
@@ -166,6 +170,11 @@ impl World {
             result.problem = Some(Problem::new("refused-here", action.kind()));
             return Some((result, sealed));
         }
+        if let Err(problem) = config::apply(&mut state, name, &action, order) {
+            result.status = OrderStatus::Failed as i32;
+            result.problem = Some(problem);
+            return Some((result, sealed));
+        }
         let lost = state.lost;
         let node = state.nodes.get_mut(name)?;
         if let Action::TakeSnapshot(a) = &action {
@@ -210,6 +219,10 @@ impl World {
         if let Err(problem) = etcd::change(&mut state, name, &action, order) {
             result.status = OrderStatus::Failed as i32;
             result.problem = Some(problem);
+        }
+        if let Action::AddMember(_) = &action {
+            result.member_id = state.members.last().map_or(0, |it| it.id);
+            state.added_ms = now;
         }
         // New certificates are seen to be of use, where they can be.
         if let Action::RenewCertificates(it) = &action
@@ -323,6 +336,7 @@ fn on_node(node: &mut Node, action: &Action, order: &Order) {
         | Action::Measure(_)
         | Action::ReplacePod(_)
         | Action::TryPorts(_)
+        | Action::UploadConfig(_)
         | Action::ApproveServing(_) => {}
     }
 }

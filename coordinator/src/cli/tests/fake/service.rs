@@ -142,6 +142,7 @@ impl Operator for Fake {
         let found = *self.found.lock().unwrap();
         ok(CancelOperationResponse {
             operation: Some(samples::operation(found)),
+            finishing: vec!["n3: installing packages".to_owned()],
         })
     }
 

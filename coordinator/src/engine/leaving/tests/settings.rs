@@ -87,7 +87,7 @@ async fn a_node_that_joins_afterwards_has_the_setting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_worker_lacks_what_only_the_bootstrap_writes() {
+async fn the_config_maps_are_updated_before_a_new_worker_joins() {
     let (_world, engine) = formed().await;
     let config = "config: [{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 50}, \
                   {apiVersion: kubeproxy.config.k8s.io/v1alpha1, kind: KubeProxyConfiguration, mode: ipvs}]";
@@ -95,11 +95,7 @@ async fn a_new_worker_lacks_what_only_the_bootstrap_writes() {
         cluster_file(&THREE, config) + "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
     assert_eq!(
         applied(&engine, more).await,
-        [
-            "KubeletConfiguration.maxPods on n1 n2 n3",
-            "KubeletConfiguration.maxPods on n4 n5",
-            "KubeProxyConfiguration.mode on "
-        ]
+        ["KubeletConfiguration.maxPods on n1 n2 n3 n4"]
     );
 }
 

@@ -1,0 +1,214 @@
+//! A component that crashes in a loop ends the operation, a cancel ends the wait for it, and a corrected file then goes through.
+
+use super::*;
+use quorate_proto::v1::CancelOperationRequest;
+
+const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "w1"];
+const QUIET: Duration = Duration::from_secs(120);
+
+/// The control planes n1 and up, optionally the worker w1, and a `kubernetes.config` that contains `setting`.
+fn kubernetes(members: usize, worker: bool, setting: &str) -> PlanRequest {
+    let header = "distribution: kubeadm\nversion: v1.33.13\nendpoint: 10.0.0.1:6443\n\
+                  kubernetes: {configFiles: [kubeadm.yaml]}";
+    let mut file = file(members, false)
+        .replace("distribution: etcd", header)
+        .replace("[etcd]", "[control-plane]");
+    if worker {
+        file.push_str("  - {name: w1, address: 10.0.0.50, roles: [worker]}\n");
+    }
+    let config = format!(
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nresolvConf: /etc/{setting}\n"
+    );
+    PlanRequest {
+        file,
+        attachments: [("kubeadm.yaml".to_owned(), config)].into(),
+    }
+}
+
+fn new_world() -> (Arc<World>, Arc<Engine>) {
+    let world = World::new(&ALL);
+    world.state().kubernetes = true;
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    (world, engine)
+}
+
+async fn begin(engine: &Engine, plan: PlanRequest) -> String {
+    let applied = apply_with_attachments(engine, plan).await;
+    applied.expect("applied").0
+}
+
+async fn ends(engine: &Engine, operation: &str, word: &str) -> Problem {
+    let record = end(engine, operation).await;
+    assert_eq!(record.state.word(), word, "{:?}", record.problem);
+    record.problem.unwrap_or_default()
+}
+
+/// How often the node was given an order of this kind, whatever came of it.
+fn attempts(world: &World, node: &str, kind: &str) -> usize {
+    let state = world.state();
+    let all = state.received.iter();
+    all.filter(|it| it.0 == node && it.1 == kind).count()
+}
+
+fn node(world: &World, name: &str, change: impl FnOnce(&mut crate::engine::world::Node)) {
+    change(world.state().nodes.get_mut(name).expect("a node"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_loop_ends_the_operation_and_the_corrected_file_goes_through() {
+    for (running, name, kind) in [
+        (0, "n1", "init"),
+        (0, "n1", "finish-member"),
+        (3, "n4", "start-member"),
+        (3, "n4", "finish-member"),
+        (3, "w1", "join-worker"),
+    ] {
+        let (world, engine) = new_world();
+        if running > 0 {
+            let operation = begin(&engine, kubernetes(running, false, "broken")).await;
+            ends(&engine, &operation, "done").await;
+        }
+        node(&world, name, |it| it.crashes_at = Some(kind));
+        let started = world.now_ms();
+        let operation = begin(&engine, kubernetes(4, true, "broken")).await;
+        let problem = ends(&engine, &operation, "failed").await;
+        assert!(
+            problem.cause.contains(World::LAST_LINE),
+            "{kind}: {problem}"
+        );
+        assert_eq!(problem.r#where, name);
+        assert!(
+            world.now_ms() - started < 20_000,
+            "{name} {kind} ended late"
+        );
+        tokio::time::sleep(QUIET).await;
+        assert_eq!(attempts(&world, name, kind), 1, "{name} {kind} was retried");
+
+        let operation = begin(&engine, kubernetes(4, true, "fixed")).await;
+        ends(&engine, &operation, "done").await;
+        assert_eq!(voters(&world), ALL[..4]);
+        let state = world.state();
+        assert!(state.config_maps.contains("fixed"), "{name} {kind}");
+        assert!(state.nodes[name].config.contains("fixed"), "{name} {kind}");
+        if running == 0 {
+            let etcds = ALL[..4].iter().map(|it| &state.nodes[*it].etcd_config);
+            assert!(etcds.skip(1).all(|it| it.contains("fixed")), "{kind}");
+        }
+        let resets = state.done.iter().filter(|it| it.1 == "reset");
+        let mut served = resets.filter(|it| ALL[..running.max(1)].contains(&it.0.as_str()));
+        assert_eq!(served.next(), None);
+        engine.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_does_not_wait_for_a_node_that_is_away() {
+    let (world, engine) = new_world();
+    node(&world, "n2", |it| it.crashes_at = Some("finish-member"));
+    node(&world, "n3", |it| it.dies_at = Some("install"));
+    let started = world.now_ms();
+    let operation = begin(&engine, kubernetes(3, false, "broken")).await;
+    ends(&engine, &operation, "failed").await;
+    assert!(world.now_ms() - started < 20_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_bootstrap_node_is_installed_again_while_it_holds_the_lock() {
+    let (world, engine) = new_world();
+    node(&world, "n1", |it| it.crashes_at = Some("init"));
+    let operation = begin(&engine, kubernetes(1, false, "broken")).await;
+    ends(&engine, &operation, "failed").await;
+    node(&world, "n1", |it| {
+        it.crashes_at = None;
+        it.marks.install = "other artifacts".to_owned();
+    });
+    tokio::time::sleep(QUIET).await;
+    let before = world.state().done.len();
+    let operation = begin(&engine, kubernetes(1, false, "broken")).await;
+    ends(&engine, &operation, "done").await;
+    let state = world.state();
+    let kinds: Vec<&str> = state.done[before..].iter().map(|it| &*it.1).collect();
+    assert_eq!(kinds[..3], ["install", "init", "finish-member"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_etcd_that_stops_after_its_order_succeeded_is_diagnosed() {
+    let (world, engine) = new_world();
+    node(&world, "n1", |it| {
+        it.etcd_exits = true;
+        it.crashes_at = Some("finish-member");
+    });
+    let started = world.now_ms();
+    let operation = begin(&engine, kubernetes(3, false, "broken")).await;
+    let problem = ends(&engine, &operation, "failed").await;
+    assert!(problem.cause.contains(World::LAST_LINE), "{problem}");
+    assert!(world.now_ms() - started < 45_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancel_ends_a_running_wait_and_nothing_is_retried() {
+    for kind in ["init", "finish-member"] {
+        let (world, engine) = new_world();
+        node(&world, "n1", |it| it.hangs_at = Some(kind));
+        let id = begin(&engine, kubernetes(3, false, "broken")).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        let asked = world.now_ms();
+        let request = CancelOperationRequest { id: id.clone() };
+        let answer = engine.cancel_operation("admin/test", request).await;
+        let finishing = answer.expect("cancelled").finishing;
+        assert!(
+            finishing
+                .iter()
+                .all(|it| it.starts_with("n2") || it.starts_with("n3"))
+        );
+        let problem = ends(&engine, &id, "cancelled").await;
+        assert!(problem.cause.starts_with("n1: not finished"), "{problem}");
+        assert!(world.now_ms() - asked < 2_000, "{kind}");
+        tokio::time::sleep(QUIET).await;
+        assert_eq!(attempts(&world, "n1", kind), 1);
+
+        node(&world, "n1", |it| it.hangs_at = None);
+        let operation = begin(&engine, kubernetes(3, false, "broken")).await;
+        ends(&engine, &operation, "done").await;
+        engine.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancel_names_the_work_that_cannot_be_interrupted() {
+    let (world, engine) = new_world();
+    node(&world, "n1", |it| it.hangs_at = Some("install"));
+    let id = begin(&engine, kubernetes(1, false, "any")).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let request = CancelOperationRequest { id };
+    let answer = engine.cancel_operation("admin/test", request).await;
+    let expected = "n1: installing packages, binaries and images (time limit 1800 s)";
+    assert_eq!(answer.expect("cancelled").finishing, [expected]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrected_file_replaces_a_wait_for_the_old_one() {
+    let (world, engine) = new_world();
+    node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
+    begin(&engine, kubernetes(3, false, "broken")).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    node(&world, "n1", |it| it.hangs_at = None);
+    let started = world.now_ms();
+    let operation = begin(&engine, kubernetes(3, false, "fixed")).await;
+    ends(&engine, &operation, "done").await;
+    assert!(world.now_ms() - started < 60_000);
+}
+
+/// Reports that were read before the add arrive after its result.
+#[tokio::test(start_paused = true)]
+async fn a_member_list_older_than_the_add_does_not_end_the_join() {
+    let world = World::new(&["n1", "n2", "n3"]);
+    world.state().list_delay_ms = 700;
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
+    ends(&engine, &operation, "done").await;
+    let state = world.state();
+    let count = |kind: &str| state.done.iter().filter(|it| it.1 == kind).count();
+    let counts = ["add-member", "remove-member", "reset"].map(count);
+    assert_eq!(counts, [2, 0, 0]);
+}
