@@ -57,6 +57,15 @@ impl Artifacts {
         Ok(artifacts)
     }
 
+    /// In the order in which they were added. Those of older releases have no sequence number, and come first.
+    pub fn oldest_first(&self) -> Result<Vec<ArtifactRef>, StoreError> {
+        let mut found = self
+            .store
+            .scan_entries::<ArtifactRef>(&Prefix::all(Kind::Artifact))?;
+        found.sort_by_key(|(_, entry)| (entry.value.sequence, entry.revision));
+        Ok(found.into_iter().map(|(_, entry)| entry.value).collect())
+    }
+
     pub fn get(&self, digest: &str) -> Result<Option<ArtifactRef>, StoreError> {
         self.store.read(&Key::artifact(digest))
     }

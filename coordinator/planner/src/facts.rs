@@ -130,6 +130,8 @@ pub enum Skill {
     Unstarted,
     Drill,
     UploadConfig,
+    /// Imports images without repeating the installation.
+    Images,
 }
 
 /// Whether the node lives, as three witnesses tell that do not depend on each other.
@@ -208,6 +210,7 @@ pub struct ObjectFacts {
 pub struct Marks {
     pub preflight: Digest,
     pub install: Digest,
+    pub images: Digest,
     /// Something of this cluster is there, or has begun to be.
     pub claimed: bool,
     /// For this cluster; a mark of another cluster counts as absent here and is preflight's business.

@@ -27,7 +27,7 @@ pub fn node_intent(n: usize) -> NodeIntent {
         wants: Wants {
             preflight: Digest("p".into()),
             install: Digest("i".into()),
-            configure: None,
+            ..Wants::default()
         },
     }
 }

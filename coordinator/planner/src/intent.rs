@@ -88,6 +88,9 @@ pub struct NodeIntent {
 pub struct Wants {
     pub preflight: Digest,
     pub install: Digest,
+    /// The image archives; empty if there are none.
+    #[serde(default)]
+    pub images: Digest,
     /// Labels, taints and zone; none for an etcd cluster.
     pub configure: Option<Digest>,
 }

@@ -60,8 +60,8 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Round {
     if let Some(drill) = &intent.drill {
         return of_drill(facts, intent, drill, now);
     }
-    let mut membership = membership::next(facts, intent, now);
     let mut side = side::steps(facts, intent, now);
+    let mut membership = side::images::first(membership::next(facts, intent, now), &side);
     let mut renewing = Renewing::default();
     let endpoint = rotation::next(facts, intent, now);
     if intent.endpoint.rotation.is_some() {

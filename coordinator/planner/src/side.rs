@@ -2,6 +2,7 @@
 
 mod balancer;
 mod bounds;
+pub mod images;
 
 pub use balancer::is_left;
 pub use bounds::{INSTALLS_AT_ONCE, JOINS_AT_ONCE, ORDERS_A_NODE};
@@ -33,7 +34,7 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
         let (_, subject) = step.nodes();
         !facts.is_running(step.kind(), subject)
             && held_back(facts, step.kind(), subject, now).is_none()
-            && facts.failed(subject).is_none()
+            && (facts.failed(subject).is_none() || images::is_import(step))
     });
     bounds::bounded(facts, steps)
 }
@@ -100,7 +101,8 @@ fn node_step(
         if repairs && !joined(facts, node) && !installed(facts, node) {
             return install_step(facts, node, ground);
         }
-        return stalled.then(|| SideStep::Finish { node: name.clone() });
+        let import = images::step(facts, node).filter(|_| repairs);
+        return import.or_else(|| stalled.then(|| SideStep::Finish { node: name.clone() }));
     }
     if intent.is_leaving(name) {
         // Its successor gets no vote before.
@@ -128,6 +130,9 @@ fn node_step(
     {
         return Some(step);
     }
+    if let Some(step) = images::step(facts, node) {
+        return Some(step);
+    }
     if node.member {
         return member_step(facts, intent, node, marks, ground);
     }
@@ -149,7 +154,10 @@ fn is_examined(facts: &Facts, node: &NodeIntent) -> bool {
 fn install_step(facts: &Facts, node: &NodeIntent, ground: &Ground) -> Option<SideStep> {
     let name = node.name.clone();
     if is_examined(facts, node) {
-        return (ground.gate == Gate::Open).then_some(SideStep::Install { node: name });
+        return (ground.gate == Gate::Open).then_some(SideStep::Install {
+            node: name,
+            images_only: false,
+        });
     }
     let failed = !facts.node(&name).preflight_fatal.is_empty();
     (!failed).then_some(SideStep::Preflight { node: name })
@@ -336,6 +344,7 @@ fn cluster_steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
         steps.push(SideStep::UploadConfig { via: via.clone() });
     } else if let Some(wanted) = &intent.manifests
         && !marked(facts, |marks| &marks.manifests == wanted)
+        && !images::are_pending(facts, intent)
     {
         steps.push(SideStep::ApplyManifests { via: via.clone() });
     }

@@ -16,6 +16,8 @@ pub enum SideStep {
     },
     Install {
         node: NodeName,
+        /// The node is installed already, and only imports the image archives that have changed.
+        images_only: bool,
     },
     ConfigureBalancer {
         node: NodeName,
@@ -170,7 +172,7 @@ impl SideStep {
     pub fn nodes(&self) -> (&NodeName, &NodeName) {
         match self {
             SideStep::Preflight { node }
-            | SideStep::Install { node }
+            | SideStep::Install { node, .. }
             | SideStep::ConfigureBalancer { node, .. }
             | SideStep::CreateAuthority { node }
             | SideStep::Prepare { node, .. }

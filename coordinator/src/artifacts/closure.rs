@@ -63,9 +63,10 @@ impl<'a> Pool<'a> {
         let usable =
             |deb: &&ArtifactRef| deb.kind() == ArtifactKind::Deb && suits(deb, architecture);
         let mut debs: Vec<_> = available.iter().filter(usable).collect();
-        // Newest first; of equal ones always the same.
+        // The highest version first; of equal ones, the one that was added last.
         debs.sort_by(|a, b| {
-            version::compare(&b.version, &a.version).then_with(|| a.digest.cmp(&b.digest))
+            version::compare(&b.version, &a.version)
+                .then_with(|| (b.sequence, &a.digest).cmp(&(a.sequence, &b.digest)))
         });
         Pool { debs }
     }
@@ -75,10 +76,16 @@ impl<'a> Pool<'a> {
             Some((package, version)) => (package, Some(version)),
             None => (text, None),
         };
-        self.debs.iter().copied().find(|deb| {
+        let named = self.debs.iter().copied().find(|deb| {
             deb.package == package
                 && version.is_none_or(|version| version::is(&deb.version, version))
-        })
+        });
+        // Docker's containerd.io only provides containerd.
+        let provides = |deb: &&ArtifactRef| {
+            let provided = relation::provided(&deb.provides);
+            version.is_none() && provided.iter().any(|(name, _)| name == package)
+        };
+        named.or_else(|| self.debs.iter().copied().find(provides))
     }
 
     /// A package of that name before one that only provides it.
@@ -244,5 +251,15 @@ mod tests {
         ];
         let expected = vec![("a".to_owned(), vec!["1.10".to_owned(), "1.9".to_owned()])];
         assert_eq!(several_versions(&pool), expected);
+    }
+
+    #[test]
+    fn a_wanted_name_may_be_provided_by_another_package() {
+        let docker = deb("containerd.io", "1.7.25-1", "", "containerd, runc");
+        let debian = deb("containerd", "1.6.20", "", "");
+        let wanted = ["containerd".to_owned()];
+        let all = [docker, debian];
+        assert_eq!(closure(&wanted, &all[..1], "").debs, all[..1]);
+        assert_eq!(closure(&wanted, &all, "").debs, all[1..]);
     }
 }

@@ -1,7 +1,7 @@
 //! What an image archive holds: tags, from Docker's manifest.json or an OCI index.json, and for which machines. Nothing is unpacked.
 
 use crate::spec::images::full_name;
-use flate2::read::GzDecoder;
+use flate2::read::MultiGzDecoder;
 use quorate_proto::v1::Problem;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -37,7 +37,7 @@ pub fn look(path: &Path) -> Result<Images, Problem> {
     file.rewind().map_err(|error| fail(error.to_string()))?;
     let file = BufReader::new(file);
     let found = if zipped {
-        read(GzDecoder::new(file))
+        read(MultiGzDecoder::new(file))
     } else {
         read(file)
     };
@@ -243,7 +243,7 @@ mod tests {
             archive(&[("blobs/sha256/x", "layer"), ("./index.json", OCI)]),
         ])) {
             let _ = read(bytes.as_slice());
-            let _ = read(GzDecoder::new(bytes.as_slice()));
+            let _ = read(MultiGzDecoder::new(bytes.as_slice()));
         }
 
         #[test]

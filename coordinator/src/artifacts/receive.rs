@@ -42,7 +42,11 @@ impl Artifacts {
     ) -> Result<Upload, Problem> {
         check(&header)?;
         let target = self.path(&header.digest)?;
-        if self.get(&header.digest)?.is_some() && target.exists() {
+        if let Some(known) = self.get(&header.digest)?.filter(|_| target.exists()) {
+            // Adding an earlier archive again is the way back to its images.
+            if known.kind() == ArtifactKind::Image {
+                self.record(who, known).await?;
+            }
             return Ok(Upload::AlreadyThere);
         }
         let _slot = self.uploads.try_acquire().map_err(|_| {
@@ -64,12 +68,20 @@ impl Artifacts {
         .await
         .map_err(|error| Problem::new("file", format!("the upload's task ended early: {error}")))?
         .map_err(|error| file_problem("write", &self.folder, &error))?;
-        let detail = format!("{} {}", header.name, header.digest);
+        self.record(who, header).await?;
+        Ok(Upload::Stored)
+    }
+
+    /// Records the artifact as the newest.
+    async fn record(&self, who: &str, mut artifact: ArtifactRef) -> Result<(), Problem> {
+        let newest = self.list()?.iter().map(|it| it.sequence).max();
+        artifact.sequence = newest.unwrap_or(0).saturating_add(1);
+        let detail = format!("{} {}", artifact.name, artifact.digest);
         let record = Transaction::new()
-            .put(Key::artifact(&header.digest), &header)
+            .put(Key::artifact(&artifact.digest), &artifact)
             .audit(who, "add-artifact", detail);
         self.store.commit(record).await?;
-        Ok(Upload::Stored)
+        Ok(())
     }
 
     fn check_space(&self, size: u64) -> Result<(), Problem> {

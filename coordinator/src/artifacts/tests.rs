@@ -167,3 +167,22 @@ async fn an_upload_that_stands_still_gives_up_its_slot() {
     let whole = artifacts.receive("a", header(), chunks(&[CONTENT])).await;
     assert_eq!(whole.unwrap(), Upload::Stored);
 }
+
+#[tokio::test]
+async fn an_archive_that_is_added_again_becomes_the_newest() {
+    let folder = tempfile::tempdir().unwrap();
+    let artifacts = open(folder.path());
+    for (content, expected) in [("b", "b"), ("a", "ba"), ("b", "ab")] {
+        let header = ArtifactRef {
+            digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
+            name: content.to_owned(),
+            size: 1,
+            kind: ArtifactKind::Image as i32,
+            ..ArtifactRef::default()
+        };
+        let content = chunks(&[content.as_bytes()]);
+        artifacts.receive("me", header, content).await.unwrap();
+        let names = artifacts.oldest_first().unwrap().into_iter();
+        assert_eq!(names.map(|it| it.name).collect::<String>(), expected);
+    }
+}

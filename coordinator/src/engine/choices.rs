@@ -45,7 +45,7 @@ impl ArtifactChoice for Choices {
         if let Some(chosen) = held.chosen.get(needs) {
             return chosen.clone();
         }
-        match self.artifacts.list() {
+        match self.artifacts.oldest_first() {
             Ok(all) => {
                 let chosen = choose(all, needs);
                 held.chosen.insert(needs.clone(), chosen.clone());
@@ -62,6 +62,7 @@ impl ArtifactChoice for Choices {
     }
 }
 
+/// `all` is ordered by age, and so are the programs and archives of the result: on a node, the last one of a name or tag wins.
 fn choose(mut all: Vec<ArtifactRef>, needs: &Needs) -> Vec<ArtifactRef> {
     let mut chosen = artifacts::closure(&needs.packages, &all, &needs.architecture).debs;
     all.retain(|it| is_needed(it, needs) && artifacts::suits(it, &needs.architecture));
@@ -69,8 +70,25 @@ fn choose(mut all: Vec<ArtifactRef>, needs: &Needs) -> Vec<ArtifactRef> {
         all.into_iter().partition(|it| !it.architecture.is_empty());
     // Taken in by an earlier release, and maybe for other machines: only where nothing else holds the same.
     untold.retain(|it| !is_held(it, &told));
-    chosen.extend(told.into_iter().chain(untold));
+    let mut rest: Vec<_> = told.into_iter().chain(untold).collect();
+    rest.sort_by_key(|it| it.sequence);
+    let current = rest
+        .iter()
+        .enumerate()
+        .filter(|(at, it)| !is_superseded(it, &rest[at + 1..]));
+    chosen.extend(current.map(|(_, it)| it.clone()));
     chosen
+}
+
+/// Whether newer archives for the same machines have every tag of this one.
+fn is_superseded(archive: &ArtifactRef, newer: &[ArtifactRef]) -> bool {
+    let alike = || {
+        newer
+            .iter()
+            .filter(|it| it.architecture == archive.architecture)
+    };
+    let is_replaced = |tag| alike().any(|it| it.images.contains(tag));
+    !archive.images.is_empty() && archive.images.iter().all(is_replaced)
 }
 
 fn is_needed(artifact: &ArtifactRef, needs: &Needs) -> bool {
@@ -225,6 +243,30 @@ mod tests {
                 ..ArtifactRef::default()
             };
             assert_eq!(is_program(&artifact, wanted), fits, "{version} {wanted}");
+        }
+    }
+
+    #[test]
+    fn the_newest_archive_of_a_tag_comes_last_and_replaces_older_ones() {
+        let archive = |sequence, machine: &str, tags: &[&str]| ArtifactRef {
+            sequence,
+            images: tags.iter().map(|tag| (*tag).to_owned()).collect(),
+            ..artifact(ArtifactKind::Image, "same.tar", machine)
+        };
+        let all = vec![
+            archive(1, "amd64", &["a", "b"]),
+            archive(2, "amd64", &["a"]),
+            archive(3, "amd64", &["a"]),
+            archive(4, "arm64", &["a", "b"]),
+        ];
+        for (machine, expected) in [("amd64", &[1, 3][..]), ("", &[1, 3, 4])] {
+            let needs = Needs {
+                architecture: machine.to_owned(),
+                images: true,
+                ..Needs::default()
+            };
+            let chosen = choose(all.clone(), &needs).into_iter();
+            assert_eq!(Vec::from_iter(chosen.map(|it| it.sequence)), expected);
         }
     }
 }

@@ -1,6 +1,13 @@
 //! Images that a node of Kubernetes needs and that no artifact holds: they have to be there already, or to come from a registry.
 
+use super::shared::ArtifactChoice;
+use super::wants::{self, Needs};
+use crate::artifacts::compare_versions;
 use crate::spec::Spec;
+use crate::spec::images::full_name;
+use quorate_planner::facts::{Facts, Skill};
+use quorate_planner::intent::Intent;
+use quorate_planner::side;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::{is_image, tells_registries};
 use quorate_proto::v1::{ArtifactRef, NodeConfig};
@@ -8,6 +15,36 @@ use serde_json::Value;
 
 /// kubeadm's.
 const REPOSITORY: &str = "registry.k8s.io";
+
+/// Names the image archives that the cluster's nodes are to have. Archives that an older release took in do not count, so that upgrading
+/// the coordinator changes no plan. Empty if there are no others.
+pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
+    let archives = artifacts.choose(&Needs {
+        images: spec.is_kubeadm(),
+        ..Needs::default()
+    });
+    let counted = archives.iter().filter(|it| it.sequence > 0);
+    let digests: Vec<&String> = counted.map(|it| &it.digest).collect();
+    match digests.is_empty() {
+        true => String::new(),
+        false => wants::digest(&digests).0,
+    }
+}
+
+/// A warning about the nodes whose agents cannot replace images.
+pub fn too_old(facts: &Facts, intent: &Intent) -> Option<String> {
+    let old = intent.nodes.iter().filter(|node| {
+        facts.too_old(&node.name, Skill::Images).is_some()
+            && side::images::are_outdated(facts, node)
+    });
+    let names: Vec<&str> = old.map(|node| node.name.0.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "these nodes keep the images that they have until their quorate-agent is upgraded: {}",
+            names.join(", ")
+        )
+    })
+}
 
 pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec<String> {
     if !spec.is_kubeadm() || !(node.member || node.worker) {
@@ -37,7 +74,7 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
     };
     let text = |path: &str| field(path).and_then(Value::as_str);
     let runs = |part: &str| field(&format!("{part}/disabled")) != Some(&Value::Bool(true));
-    let repository = text("/imageRepository").unwrap_or(REPOSITORY);
+    let repository = &*repository(spec);
     let chosen = |part: &str, name: &str| {
         let repository = text(&format!("{part}/imageRepository")).unwrap_or(repository);
         // Its one image that is not directly below.
@@ -69,23 +106,35 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
     images
 }
 
-/// Without a registry containerd's own default cannot be had, while the one that came with Kubernetes' images is there.
-pub fn pause_image(artifacts: &[ArtifactRef]) -> Option<String> {
-    let images = artifacts.iter().flat_map(|artifact| &artifact.images);
-    images
-        .into_iter()
-        .find(|image| image.contains("/pause:"))
-        .cloned()
+fn repository(spec: &Spec) -> String {
+    let user = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
+    let cluster = user.iter().filter(|(kind, _)| *kind == Kind::Cluster);
+    let mut named = cluster.filter_map(|(_, it)| it["imageRepository"].as_str());
+    let named = named.next_back().filter(|it| !it.is_empty());
+    named.unwrap_or(REPOSITORY).to_owned()
 }
 
-/// The pause image that containerd will run.
+/// Without a registry containerd's own default cannot be had, while the one that came with Kubernetes' images is there. Of several, it
+/// is the highest version under the cluster's `imageRepository`.
+pub fn pause_image(spec: &Spec, artifacts: &[ArtifactRef]) -> Option<String> {
+    let repository = repository(spec);
+    let images = artifacts.iter().flat_map(|artifact| &artifact.images);
+    let pauses = images.filter_map(|image| {
+        let (from, tag) = image.split_once("/pause:")?;
+        Some((from == repository, tag, image))
+    });
+    let best = pauses.max_by(|a, b| a.0.cmp(&b.0).then_with(|| compare_versions(a.1, b.1)));
+    best.map(|(_, _, image)| image.clone())
+}
+
+/// The pause image that containerd will run. Without a tag, the agent takes one that the node has, or kubeadm's.
 fn sandbox(spec: &Spec, artifacts: &[ArtifactRef]) -> String {
-    let containerd = spec.containerd.as_ref();
-    let named = containerd.map(|it| it.sandbox_image.clone());
+    let named = spec.containerd.as_ref().map(|it| &it.sandbox_image);
     named
         .filter(|it| !it.is_empty())
-        .or_else(|| pause_image(artifacts))
-        .unwrap_or_else(|| format!("{REPOSITORY}/pause"))
+        .map(|it| full_name(it))
+        .or_else(|| pause_image(spec, artifacts))
+        .unwrap_or_else(|| format!("{}/pause", repository(spec)))
 }
 
 #[cfg(test)]
@@ -173,6 +222,7 @@ mod tests {
                 ],
             ),
             (&mirror, "w", &ALL, &[]),
+            (&mirror, "w", &ALL[..1], &["mirror.local/pause"]),
             (
                 &mirror,
                 "cp",
@@ -189,6 +239,87 @@ mod tests {
             let node = &spec.node(node).expect("a node").config;
             let found = missing(&spec, node, &archives(held));
             assert_eq!(found, expected, "{config} {} {held:?}", node.name);
+        }
+    }
+
+    #[test]
+    fn the_pause_image_follows_the_repository() {
+        let held = [
+            "a.example/pause:3.9",
+            "a.example/pause:3.10",
+            "registry.k8s.io/pause:3.6",
+        ];
+        let config = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nimageRepository: a.example\n";
+        for (config, expected) in [("", held[2]), (config, held[1])] {
+            let chosen = pause_image(&spec(config), &archives(&held));
+            assert_eq!(chosen.as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn the_digest_follows_the_archives_that_this_release_took_in() {
+        struct Stored(&'static [(&'static str, u64)]);
+        impl ArtifactChoice for Stored {
+            fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+                let archive = |(digest, sequence): &(&str, u64)| ArtifactRef {
+                    digest: (*digest).to_owned(),
+                    sequence: *sequence,
+                    ..ArtifactRef::default()
+                };
+                self.0.iter().map(archive).collect()
+            }
+        }
+        let of = |stored| digest(&spec(""), &Stored(stored));
+        assert_eq!(of(&[("a", 0)]), "");
+        assert_ne!(of(&[("a", 0), ("b", 1)]), "");
+        assert_ne!(of(&[("a", 1)]), of(&[("b", 2)]));
+        assert_eq!(of(&[("a", 1)]), of(&[("a", 3)]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_changed_archive_is_planned_and_reaches_running_nodes() {
+        use crate::engine::api::EngineApi;
+        use crate::engine::tests::{apply, end};
+        use crate::engine::{handle::Engine, shared::Shared, world::World};
+        use std::sync::{Arc, Mutex};
+        const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n\
+            - {name: n1, address: 10.0.0.1, roles: [control-plane]}\n\
+            - {name: n2, address: 10.0.0.2, roles: [worker]}\n";
+        struct Archive(Mutex<&'static str>);
+        impl ArtifactChoice for Archive {
+            fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+                vec![ArtifactRef {
+                    digest: (*self.0.lock().unwrap()).to_owned(),
+                    sequence: 1,
+                    ..ArtifactRef::default()
+                }]
+            }
+        }
+        let world = World::new(&["n1", "n2"]);
+        world.state().kubernetes = true;
+        let (sender, events) = tokio::sync::mpsc::channel(1_024);
+        world.state().events = Some(sender);
+        let (archive, clock) = (Arc::new(Archive(Mutex::new("old"))), world.clone());
+        let store = Arc::new(crate::store::Store::in_memory());
+        let now = Arc::new(move || clock.now_ms());
+        let shared = Shared::new(store, world.clone(), archive.clone(), 1, "test", now);
+        let engine = Engine::start_with(shared, events).unwrap();
+        for (content, imports, installs) in [("old", 0, 2), ("new", 2, 4)] {
+            *archive.0.lock().unwrap() = content;
+            let request = quorate_proto::v1::PlanRequest {
+                file: FILE.to_owned(),
+                ..Default::default()
+            };
+            let plan = engine.plan("admin/test", request).await.unwrap();
+            let steps = plan.stages.iter().flat_map(|stage| &stage.steps);
+            let planned = steps.filter(|step| step.detail.starts_with("importing"));
+            assert_eq!(planned.count(), imports, "{plan:?}");
+            let (operation, _) = apply(&engine, FILE.to_owned()).await.unwrap();
+            assert_eq!(end(&engine, &operation).await.state.word(), "done");
+            let done = world.state().done.clone();
+            assert_eq!(done.iter().filter(|it| it.1 == "install").count(), installs);
+            let (_, nothing_to_do) = apply(&engine, FILE.to_owned()).await.unwrap();
+            assert!(nothing_to_do);
         }
     }
 }

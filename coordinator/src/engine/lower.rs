@@ -130,8 +130,8 @@ impl Ground<'_> {
             SideStep::Preflight { node } => {
                 self.preflight(spec.node(&node.0)?, &intent.node(node)?.wants.preflight.0)
             }
-            SideStep::Install { node } => {
-                self.install(spec.node(&node.0)?, &intent.node(node)?.wants.install.0)
+            SideStep::Install { node, images_only } => {
+                self.install(spec.node(&node.0)?, &intent.node(node)?.wants, *images_only)
             }
             SideStep::ConfigureBalancer { node, members } => {
                 Action::ConfigureLoadBalancer(balancer::action(self.record, &node.0, members))

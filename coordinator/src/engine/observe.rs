@@ -252,11 +252,12 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
 }
 
 /// Since which protocol agents know it.
-const SINCE: [(Skill, u32); 4] = [
+const SINCE: [(Skill, u32); 5] = [
     (Skill::HandOver, 1),
     (Skill::Unstarted, 1),
     (Skill::Drill, 2),
     (Skill::UploadConfig, 3),
+    (Skill::Images, 3),
 ];
 
 fn lacks(agent: &AgentState) -> BTreeSet<Skill> {
@@ -283,6 +284,7 @@ fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marks {
     Marks {
         preflight: Digest(wire.preflight.clone()),
         install: Digest(wire.install.clone()),
+        images: Digest(wire.images.clone()),
         // A load balancer that is nothing else bears no cluster's id.
         claimed: ours || !wire.load_balancer.is_empty(),
         authority: set(&wire.authority),

@@ -12,7 +12,7 @@ use super::records::*;
 use super::shared::Shared;
 use super::status::components;
 use super::tracker::Tracker;
-use super::{pending_settings, view, wants};
+use super::{images, pending_settings, view, wants};
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, compare};
 use quorate_planner::facts::Facts;
@@ -61,6 +61,7 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
     } = &considered;
     let mut warnings = warnings(&record.spec, facts);
     warnings.extend_from_slice(&considered.warnings);
+    warnings.extend(images::too_old(facts, intent));
     let pending_settings = pending_settings::of(record);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
     let down = components::down(&components::lines(record, &shared.agents_of(record), *now));
@@ -131,12 +132,13 @@ pub fn consider(
     let mut refusals = formed
         .map(|old| compare::refusals(&old.spec, &spec))
         .unwrap_or_default();
+    let images = images::digest(&spec, &*shared.artifacts);
     let unchanged = existing.as_ref().is_some_and(|old| {
         let mut stored = old.spec.clone();
         if stored.cluster.kubeadm_documents == documents_as_written {
             stored.cluster.kubeadm_documents = spec.cluster.kubeadm_documents.clone();
         }
-        stored == spec
+        stored == spec && old.images == images
     });
     let known_nodes: BTreeSet<String> = existing
         .iter()
@@ -152,6 +154,7 @@ pub fn consider(
         },
         None => new_record(shared, spec),
     };
+    record.images = images;
     let intent = wants::intent(&record);
     let now = Time(shared.now_ms());
     let facts = current_facts(shared, &record, &intent, now)?;
@@ -224,6 +227,7 @@ fn new_record(shared: &Shared, spec: Spec) -> ClusterRecord {
         isolation: IsolationRecord::default(),
         stray: None,
         applied: None,
+        images: String::new(),
         remembered: BTreeMap::new(),
         in_effect: pending_settings::InEffect::default(),
         uploaded_documents: None,

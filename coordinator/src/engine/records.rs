@@ -84,6 +84,9 @@ pub struct ClusterRecord {
     /// The digest of the add-ons that were applied last. The member that did it may leave, and they are their users' to change from then on.
     #[serde(default)]
     pub applied: Option<String>,
+    /// The digest of the image archives at the last apply. Archives that were added since reach running nodes with the next one.
+    #[serde(default)]
+    pub images: String,
     /// Nodes that left, at this revision, while a member could not be told: what that remembers of their labels is not of a successor.
     #[serde(default)]
     pub remembered: BTreeMap<String, u64>,

@@ -113,6 +113,7 @@ fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut Alike) -> No
             // Another cluster of the same file finds the machine as the first one left it.
             preflight: digest(&(&record.id, &alike.cluster, config, listens)),
             install: install.clone(),
+            images: Digest(record.images.clone()),
             configure: configure_digest(record, node),
         },
     }

@@ -135,11 +135,14 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
             let want = wants(node).preflight;
             edit(facts, node, |_, marks| marks.preflight = want);
         }
-        SideStep::Install { node } => {
-            let want = wants(node).install;
+        SideStep::Install { node, images_only } => {
+            let want = wants(node);
             let kubernetes = intent.distribution == Distribution::Kubeadm;
             edit(facts, node, |known, marks| {
-                marks.install = want;
+                marks.images = want.images;
+                if !images_only {
+                    marks.install = want.install;
+                }
                 if known.balancer == Observed::Unknown {
                     known.balancer = Observed::Known(BalancerFacts::default());
                 }

@@ -206,6 +206,7 @@ impl fmt::Display for WaitingOn {
                     Skill::Unstarted => "remove only what has never started",
                     Skill::UploadConfig => "update kubeadm's ConfigMaps",
                     Skill::Drill => "take part in a drill",
+                    Skill::Images => "update images",
                 };
                 write!(
                     f,

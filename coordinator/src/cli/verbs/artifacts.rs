@@ -84,11 +84,11 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
         client.list_artifacts(ListArtifactsRequest {}),
     )
     .await?;
-    let mut known: BTreeSet<String> = list.artifacts.into_iter().map(|one| one.digest).collect();
     let (mut sent, mut there, mut skipped) = (0, 0, 0);
+    let mut files = Vec::new();
     for candidate in candidates {
-        let artifact = match look_at(&candidate.path).await {
-            Ok(artifact) => artifact,
+        match look_at(&candidate.path).await {
+            Ok(artifact) => files.push((candidate.path, artifact)),
             Err(problem) if !candidate.named => {
                 console.note(format!(
                     "skipped {}: {}",
@@ -96,15 +96,18 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
                     clean(&problem.what)
                 ));
                 skipped += 1;
-                continue;
             }
             Err(problem) => return Err(problem.into()),
-        };
-        if !known.insert(artifact.digest.clone()) {
+        }
+    }
+    let adding: BTreeSet<&str> = files.iter().map(|(_, it)| it.digest.as_str()).collect();
+    let mut known = up_to_date(&list.artifacts, &adding);
+    for (path, artifact) in &files {
+        if !known.insert(&artifact.digest) {
             there += 1;
             continue;
         }
-        upload(console, &context, &mut client, &candidate.path, &artifact).await?;
+        upload(console, &context, &mut client, path, artifact).await?;
         sent += 1;
     }
     let mut line = format!(
@@ -116,6 +119,23 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
     }
     console.note(line);
     Ok(Exit::Ok)
+}
+
+/// The digests that need no upload. An archive that has lost a tag to one outside this command is added again, and wins the tag back.
+fn up_to_date<'a>(stored: &'a [ArtifactRef], adding: &BTreeSet<&str>) -> BTreeSet<&'a str> {
+    let others = || {
+        stored
+            .iter()
+            .filter(|it| !adding.contains(it.digest.as_str()))
+    };
+    let is_overridden = |archive: &ArtifactRef| {
+        let mut newer = others().filter(|it| {
+            it.sequence >= archive.sequence && it.architecture == archive.architecture
+        });
+        newer.any(|it| it.images.iter().any(|tag| archive.images.contains(tag)))
+    };
+    let current = stored.iter().filter(|it| !is_overridden(it));
+    current.map(|it| it.digest.as_str()).collect()
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -318,5 +338,21 @@ mod tests {
         }
         let several = one("kubelet", all).unwrap_err();
         assert!(several.what.contains("sha256:a, sha256:b"), "{several}");
+    }
+
+    #[test]
+    fn an_archive_that_lost_its_tag_is_sent_again() {
+        let stored = [("old", 1), ("new", 2)].map(|(digest, sequence)| ArtifactRef {
+            digest: digest.into(),
+            sequence,
+            images: vec!["a:1".into()],
+            ..ArtifactRef::default()
+        });
+        let is_sent = |digest, adding: &[&str]| {
+            !up_to_date(&stored, &adding.iter().copied().collect()).contains(digest)
+        };
+        assert!(is_sent("old", &["old"]));
+        assert!(!is_sent("new", &["new"]));
+        assert!(!is_sent("old", &["old", "new"]));
     }
 }

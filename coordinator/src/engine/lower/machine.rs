@@ -5,7 +5,7 @@ use crate::clock;
 use crate::engine::reach::{self, Peer};
 use crate::engine::{balancer, images, wants};
 use crate::spec::SpecNode;
-use quorate_planner::intent::NodeName;
+use quorate_planner::intent::{NodeName, Wants};
 use quorate_planner::side;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
@@ -84,22 +84,23 @@ impl Ground<'_> {
         packages.into_iter().map(str::to_owned).collect()
     }
 
-    pub(super) fn install(&self, node: &SpecNode, digest: &str) -> Action {
+    pub(super) fn install(&self, node: &SpecNode, wants: &Wants, images_only: bool) -> Action {
         let spec = &self.record.spec;
         let container = node.config.member || node.config.worker;
         let artifacts = (self.artifacts)(spec, node);
         let mut containerd = spec.containerd.clone().filter(|_| container);
         if let Some(containerd) = containerd.as_mut().filter(|it| it.sandbox_image.is_empty()) {
-            containerd.sandbox_image = images::pause_image(&artifacts).unwrap_or_default();
+            containerd.sandbox_image = images::pause_image(spec, &artifacts).unwrap_or_default();
         }
         Action::Install(Install {
-            digest: digest.to_owned(),
+            digest: wants.install.0.clone(),
             packages: self.packages(node, &artifacts),
             artifacts,
             apt: spec.apt.clone(),
             hold: spec.hold,
             containerd,
-            ..Install::default()
+            images_digest: wants.images.0.clone(),
+            images_only,
         })
     }
 }

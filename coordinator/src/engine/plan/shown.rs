@@ -91,7 +91,10 @@ pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
 fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
     let (_, subject) = step.nodes();
     let detail = match step {
-        SideStep::Install { node } => {
+        SideStep::Install {
+            images_only: true, ..
+        } => "importing the image archives that have changed".to_owned(),
+        SideStep::Install { node, .. } => {
             let packages = record
                 .spec
                 .node(&node.0)

@@ -267,7 +267,12 @@ fn on_node(node: &mut Node, action: &Action, order: &Order) {
     let marks = &mut node.marks;
     match action {
         Action::Preflight(a) => marks.preflight = a.digest.clone(),
-        Action::Install(a) => marks.install = a.digest.clone(),
+        Action::Install(a) => {
+            marks.images.clone_from(&a.images_digest);
+            if !a.images_only {
+                marks.install.clone_from(&a.digest);
+            }
+        }
         Action::CreateAuthority(a) => {
             (marks.cluster_id, marks.authority) = (cluster_id, a.digest.clone());
         }
