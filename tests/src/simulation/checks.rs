@@ -31,6 +31,7 @@ pub struct Membership<'a> {
     pub learners: BTreeSet<String>,
     /// Whoever orders does not know what operators wish, as they ask another one.
     pub stale: bool,
+    pub now_ms: u64,
 }
 
 /// An order that changes the membership, on its node.
@@ -111,7 +112,7 @@ impl Checks {
         said.push((at_ms, may_go));
     }
 
-    /// Before a node is taken down or given up storage has said yes, and not no after that. An order's id tells when it was decided.
+    /// Before a node is taken down or given up storage has said yes, and not no after that.
     fn held_by_storage(&mut self, order: &Order, action: &Action) {
         let Some((name, peer_url)) = &self.leaver else {
             return;
@@ -120,7 +121,7 @@ impl Checks {
             && order.node.as_ref().is_some_and(|it| &it.name == name);
         let removes = matches!(action, Action::RemoveMember(it)
             if !it.learner_only && &it.peer_url == peer_url);
-        let decided_ms = Ulid::from_string(&order.id).map_or(0, |id| id.timestamp_ms());
+        let decided_ms = decided_ms(order);
         let mut said = self.storage.get(name).into_iter().flatten();
         let last = said.rfind(|(at, _)| *at <= decided_ms);
         if (stops || removes) && !last.is_some_and(|(_, may_go)| *may_go) {
@@ -201,21 +202,28 @@ impl Checks {
         if self.in_flight.insert(key, subject).is_some() {
             return;
         }
+        // A crash between writing an order and sending it delays it, as a cut line does. The decision is judged as of when it was
+        // made; a removal is judged again when it takes effect.
+        let age_ms = truth.now_ms.saturating_sub(decided_ms(order));
+        let then = |voter: &Voter| Voter {
+            down_for_ms: voter.down_for_ms.saturating_sub(age_ms),
+            ..*voter
+        };
+        let voters: Vec<Voter> = truth.voters.iter().map(then).collect();
         if let Action::AddMember(add) = action {
-            self.addition(&add.peer_url, truth);
+            self.addition(&add.peer_url, &truth.learners, &voters);
         }
         if let Action::RemoveMember(remove) = action
             && !remove.learner_only
         {
-            self.removal(remove.member_id, truth.voters, "is to be removed");
+            self.removal(remove.member_id, &voters, "is to be removed");
         }
     }
 
-    fn addition(&mut self, peer_url: &str, truth: &Membership<'_>) {
-        if let Some(other) = truth.learners.iter().find(|url| *url != peer_url) {
+    fn addition(&mut self, peer_url: &str, learners: &BTreeSet<String>, voters: &[Voter]) {
+        if let Some(other) = learners.iter().find(|url| *url != peer_url) {
             self.violated(format!("{peer_url} is added while {other} is a learner"));
         }
-        let voters = truth.voters;
         let alive = voters.iter().filter(|it| it.down_for_ms < NOT_YET_KNOWN_MS);
         let (alive, target) = (alive.count(), voters.len() + 1);
         // From one voter to two the promotion is the proof.
@@ -342,6 +350,11 @@ impl Checks {
             self.violated(format!("a secret is in {place}"));
         }
     }
+}
+
+/// An order's id tells when it was decided.
+fn decided_ms(order: &Order) -> u64 {
+    Ulid::from_string(&order.id).map_or(0, |id| id.timestamp_ms())
 }
 
 fn others_alive(voters: &[Voter], member: u64) -> usize {

@@ -360,6 +360,7 @@ impl World {
             voters: &voters,
             learners,
             stale: *self.in_charge.borrow() != Some(at),
+            now_ms: now,
         };
         state.checks.public("an order", shown.as_bytes());
         state.checks.sent(order, at, &truth, &on_record);

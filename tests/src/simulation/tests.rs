@@ -1,12 +1,15 @@
 //! Schedules as part of the ordinary tests, and proof that the checks bite.
 
 use super::broken::{Missing, without_fence_time};
-use super::checks::{Checks, Voter};
+use super::checks::{Checks, Membership, Voter};
 use super::command::{run_all, scratch};
 use super::pods;
 use super::schedule::{Options, run};
 use super::wish::{Leaver, Wish};
 use quorate_planner::dead;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{AddMember, Order};
+use ulid::Ulid;
 
 /// For `cargo test` by itself: `tests/run` goes through thousands beside it.
 const ORDINARY: u64 = 40;
@@ -126,5 +129,33 @@ fn the_checks_know_an_unsafe_removal() {
         let mut own = Checks::default();
         own.removal(2, &voters, "is removed");
         assert_eq!(own.violations(), &[] as &[String], "{down_for_ms}");
+    }
+}
+
+/// One of three voters has been down for 15 seconds when the order is first sent.
+#[test]
+fn an_addition_is_judged_as_of_its_decision() {
+    let now_ms = 100_000;
+    let voters = [(1, 0), (2, 15_000), (3, 0)].map(|(member, down_for_ms)| Voter {
+        member,
+        up: down_for_ms == 0,
+        down_for_ms,
+        excused: false,
+    });
+    let truth = Membership {
+        voters: &voters,
+        learners: Default::default(),
+        stale: false,
+        now_ms,
+    };
+    for (age_ms, violations) in [(0, 1), (2_000, 1), (12_000, 0)] {
+        let order = Order {
+            id: Ulid::from_parts(now_ms - age_ms, 1).to_string(),
+            action: Some(Action::AddMember(AddMember::default())),
+            ..Order::default()
+        };
+        let mut checks = Checks::default();
+        checks.sent(&order, 0, &truth, &[order.id.clone()].into());
+        assert_eq!(checks.violations().len(), violations, "{age_ms}");
     }
 }
