@@ -254,6 +254,8 @@ fn in_runtime<T>(work: impl Future<Output = Result<T, Problem>>) -> Result<T, Pr
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKERS)
         .max_blocking_threads(BLOCKING_THREADS)
+        // As much as a main thread has. Only the pages that are used count as memory.
+        .thread_stack_size(8 << 20)
         .thread_keep_alive(Duration::from_secs(1))
         .enable_all()
         .build()

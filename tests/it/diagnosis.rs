@@ -9,13 +9,20 @@ use quorate_tests::product::{Fleet, kubernetes};
 use std::time::{Duration, Instant};
 
 const UP_TO_DATE: &str = "is as its file says";
+const PENDING: &str =
+    "not in effect on n1: ClusterConfiguration.apiServer.extraArgs.audit-log-maxage";
 const CRASH: &str = "unknown flag: --no-such-flag";
 
 /// Runs a command that has to fail, and returns all that it printed.
-pub fn fails(fleet: &Fleet, arguments: &[&str]) -> Result<String> {
+fn fails(fleet: &Fleet, arguments: &[&str]) -> Result<String> {
     let output = fleet.quorate_output(arguments, FORM)?;
     ensure!(!output.success(), "{arguments:?} succeeded: {output:?}");
     Ok(output.stdout + &output.stderr)
+}
+
+/// What `quorate check` prints. Its exit code says little here, because a lab host always has warnings about its clock.
+pub fn check(fleet: &Fleet) -> Result<String> {
+    Ok(fleet.quorate_output(&["check"], SOON)?.stdout)
 }
 
 fn cluster_configuration(fields: &str) -> String {
@@ -78,7 +85,7 @@ pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
         .context("no operation")?;
     let shown = fleet.quorate_output(&["operation", "show", id], SOON)?;
     ensure!(shown.stdout.contains(CRASH), "{shown:?}");
-    let check = fails(fleet, &["check"])?;
+    let check = check(fleet)?;
     ensure!(check.contains(CRASH), "{check}");
     Ok(())
 }
@@ -90,12 +97,12 @@ pub fn pending_settings_are_named(fleet: &Fleet) -> Result<()> {
         let output = fleet.try_apply(&changed, FORM)?;
         let said = output.stdout + &output.stderr;
         ensure!(
-            !said.contains(UP_TO_DATE) && said.contains("kubernetes.config"),
+            !said.contains(UP_TO_DATE) && said.contains(PENDING),
             "{said}"
         );
     }
     let output = fleet.apply(&file(fleet)?, FORM)?;
-    ensure!(!output.stderr.contains("kubernetes.config"), "{output:?}");
+    ensure!(!format!("{output:?}").contains(PENDING), "{output:?}");
     Ok(())
 }
 
@@ -118,7 +125,7 @@ pub fn broken_dns_is_not_healthy(fleet: &Fleet) -> Result<()> {
     restart_with(".:53 {\n  no_such_plugin\n}\n")?;
     fleet.wait_health(CLUSTER, "degraded", SOON)?;
     eventually(SOON, "check to quote CoreDNS", || {
-        let check = fails(fleet, &["check"])?;
+        let check = check(fleet)?;
         ensure!(check.contains("no_such_plugin"), "{check}");
         Ok(Some(()))
     })?;

@@ -79,6 +79,7 @@ nodes:
   - {{name: w1, roles: [worker], taints: ['tier=app:PreferNoSchedule']}}
 kubernetes:
   addons: [cni.yaml]
+  serviceSubnet: 10.96.0.0/12
   containerd: {{systemdCgroup: false, restrictOomScoreAdj: true}}
   config: |
     {config}
@@ -108,7 +109,7 @@ fn prepare(fleet: &Fleet) -> Result<()> {
     sh(w1, "ln -sf ../sysctl.conf /etc/sysctl.d/99-sysctl.conf")?;
     sh(
         w1,
-        "mkdir -p /data/kubelet; umount /var/lib/kubelet; rmdir /var/lib/kubelet; ln -s /data/kubelet /var/lib/kubelet",
+        "mkdir -p /data/kubelet; mount --bind /var/lib/kubelet /data/kubelet; umount /var/lib/kubelet; rmdir /var/lib/kubelet; ln -s /data/kubelet /var/lib/kubelet",
     )?;
     for host in [n1, w1] {
         sh(
@@ -144,7 +145,19 @@ fn form(fleet: &Fleet) -> Result<()> {
     let header: serde_json::Value = serde_json::from_slice(&header)?;
     ensure!(header["alg"] == "RS256", "{header}");
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    fleet.quorate(&["check"]).map(drop)
+    let check = diagnosis::check(fleet)?;
+    let covered = [
+        "DNS",
+        "KubeProxy",
+        "Addons",
+        "ControllerManager",
+        "Scheduler",
+    ];
+    ensure!(
+        covered.iter().all(|it| check.contains(it)) && !check.contains('×'),
+        "{check}"
+    );
+    Ok(())
 }
 
 fn user_files_are_there(host: &Host) -> Result<()> {
@@ -196,7 +209,7 @@ fn settings_hold_after_a_reboot(fleet: &Fleet) -> Result<()> {
     ensure!(forwarding.trim() == "1", "forwarding is off");
 
     w1.ok(["sysctl", "--write", "net.ipv4.ip_forward=0"])?;
-    let check = diagnosis::fails(fleet, &["check"])?;
+    let check = diagnosis::check(fleet)?;
     ensure!(check.contains("net.ipv4.ip_forward"), "{check}");
     w1.ok(["sysctl", "--write", "net.ipv4.ip_forward=1"])?;
 

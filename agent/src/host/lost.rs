@@ -37,14 +37,10 @@ mod tests {
     use super::*;
     use std::io::{ErrorKind, Write};
     use std::net::{TcpListener, TcpStream};
-    use std::os::unix::fs::MetadataExt;
 
     #[test]
     fn only_connections_of_that_machine_and_port_end() {
-        if std::fs::metadata("/proc/self").unwrap().uid() != 0 {
-            println!("SKIPPED: only root ends connections");
-            return;
-        }
+        assert!(nix::unistd::geteuid().is_root(), "this test needs root");
         for host in ["127.0.0.1", "::1"] {
             let pair = || {
                 let listener = TcpListener::bind((host, 0)).unwrap();

@@ -81,16 +81,7 @@ async fn check_all(
     findings.extend(certificates::check(paths, SystemTime::now()));
     findings.extend(disks);
     findings.push(clock);
-    name_node(&mut findings, &node.name);
     findings
-}
-
-/// Fills in the node's name where a next step is `quorate logs NODE`.
-fn name_node(findings: &mut [Finding], node: &str) {
-    let problems = findings.iter_mut().filter_map(|it| it.problem.as_mut());
-    for problem in problems.filter(|_| !node.is_empty()) {
-        problem.next = problem.next.replace("logs NODE", &format!("logs {node}"));
-    }
 }
 
 /// Of a member: promoted to a voter it counts for the quorum, whether the rest of its join was done or not.

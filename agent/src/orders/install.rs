@@ -48,9 +48,13 @@ pub async fn run(context: &Context, action: &Install) -> Done {
         false => everything(context, action, &archives).await?,
     }
     // All of it has its place elsewhere now: in containerd, dpkg and the programs' folder.
-    if let Err(problem) = files::remove_tree(&context.paths.artifacts()) {
+    // The cache may be a mount point or a link, so only its entries go. They are named by digest.
+    let cache = context.paths.artifacts();
+    let is_digest = |name: &str| name.len() == 64 && hex::decode(name).is_ok();
+    if let Err(problem) = files::remove_entries(&cache, is_digest) {
         tracing::warn!(%problem, "artifacts that are installed stay until the next installation");
     }
+    files::remove_if_empty(&cache);
     marks::update(&context.paths, |marks| {
         marks.images.clone_from(&action.images_digest);
         if !action.images_only {

@@ -162,8 +162,12 @@ impl ClusterLoop {
                 let subject = NodeName(pending.subject.clone());
                 self.trouble(pending.step, &subject, error, view.now);
             } else if succeeded {
-                self.troubles
-                    .retain(|t| !(t.kind == pending.step && t.subject.0 == pending.subject));
+                // Any earlier failure on the node may have come from a broken image, so an import clears them all.
+                let is_import =
+                    matches!(&pending.order.action, Some(Action::Install(it)) if it.images_only);
+                self.troubles.retain(|t| {
+                    t.subject.0 != pending.subject || !(is_import || t.kind == pending.step)
+                });
                 changes = self.succeeded(view, pending, result, changes);
             } else {
                 self.failed(view, pending, result);

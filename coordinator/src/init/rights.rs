@@ -55,10 +55,7 @@ mod tests {
 
     #[tokio::test]
     async fn root_does_no_more_than_the_owner_may() {
-        if !geteuid().is_root() {
-            // Nobody else has rights to lay down.
-            return;
-        }
+        assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();
         let (uid, gid) = (nobody.uid.as_raw(), nobody.gid.as_raw());
         let place = tempfile::tempdir().unwrap();

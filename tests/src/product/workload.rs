@@ -31,6 +31,11 @@ spec:
     metadata: {{labels: {{app: hello}}}}
     spec:
       terminationGracePeriodSeconds: 1
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions: [{{key: node-role.kubernetes.io/control-plane, operator: DoesNotExist}}]
       containers:
         - name: httpd
           image: {BUSYBOX}

@@ -17,10 +17,7 @@ pub fn touch(path: &Path) {
 pub fn in_mount_namespace(test: impl FnOnce(&Path) + Send) {
     let root = tempfile::tempdir().unwrap();
     let run = || {
-        if let Err(errno) = unshare(CloneFlags::CLONE_NEWNS) {
-            println!("SKIPPED: cannot create a mount namespace: {errno}");
-            return;
-        }
+        unshare(CloneFlags::CLONE_NEWNS).expect("this test needs root");
         mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE).unwrap();
         test(&root.path().canonicalize().unwrap());
     };

@@ -164,10 +164,7 @@ mod tests {
 
     #[test]
     fn what_a_link_leads_to_is_not_given() {
-        if !geteuid().is_root() {
-            // Nobody else can give files away.
-            return;
-        }
+        assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();
         let place = tempfile::tempdir().unwrap();
         let at = |name: &str| place.path().join(name);
@@ -225,10 +222,9 @@ mod tests {
 
     #[test]
     fn etcd_can_enter_a_home_that_root_mounted() {
-        let Ok(Some((etcd, _))) = account() else {
-            println!("SKIPPED: needs root and the user etcd");
-            return;
-        };
+        let (etcd, _) = account()
+            .unwrap()
+            .expect("this test needs root and the user etcd");
         let home = tempfile::tempdir().unwrap();
         create_dir_all(home.path().join("lost+found")).unwrap();
         make_folder(&home.path().join("quorate")).unwrap();

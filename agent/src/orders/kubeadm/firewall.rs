@@ -237,10 +237,8 @@ COMMIT
     #[test]
     fn removes_calicos_routes_and_keeps_the_hosts() {
         let test = || {
-            if let Err(errno) = nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET) {
-                println!("SKIPPED: cannot create a network namespace: {errno}");
-                return;
-            }
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET)
+                .expect("this test needs root");
             let ip = |words: &[&str]| {
                 let output = std::process::Command::new("ip").args(words).output();
                 String::from_utf8(output.unwrap().stdout).unwrap()

@@ -91,10 +91,7 @@ async fn comes_back_under_other_addresses() {
 /// The daemon's user may have put it in the place of a file that is opened for writing.
 #[tokio::test]
 async fn root_writes_through_no_link_in_the_daemons_folder() {
-    if !geteuid().is_root() {
-        // Nobody else may write more than the daemon.
-        return;
-    }
+    assert!(geteuid().is_root(), "this test needs root");
     let harness = Harness::new().await;
     let bytes = prepared(&harness).await;
     std::fs::write(harness.path("b"), bytes).unwrap();

@@ -45,21 +45,25 @@ const CORRECT: &str = "correct the cluster file or the artifact, then apply the 
 
 /// Runs `work`, but fails as soon as the kubelet or one of these static pods is in a crash loop or cannot be started. If `work` gives up
 /// waiting, its problem gets the cause that is known.
-pub async fn guard<T>(
+pub fn guard<T>(
     context: &Context,
     pods: &[&'static str],
     work: impl Future<Output = Result<T, Problem>>,
-) -> Result<T, Problem> {
-    let result = tokio::select! {
-        biased;
-        result = work => result,
-        problem = watch(context, pods) => return Err(problem),
-    };
-    match result {
-        Err(problem) if problem.code == "not-ready" => {
-            Err(with_cause(context, pods, problem).await)
+) -> impl Future<Output = Result<T, Problem>> {
+    // On the heap: an order has many of these waits, and their futures would overflow its stack.
+    let work = Box::pin(work);
+    async move {
+        let result = tokio::select! {
+            biased;
+            result = work => result,
+            problem = Box::pin(watch(context, pods)) => return Err(problem),
+        };
+        match result {
+            Err(problem) if problem.code == "not-ready" => {
+                Err(Box::pin(with_cause(context, pods, problem)).await)
+            }
+            result => result,
         }
-        result => result,
     }
 }
 
