@@ -21,8 +21,8 @@ pub fn cleaned_or_shown(fleet: &Fleet, text: &str, voters: &[&str]) -> Result<()
     let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
     let url = format!("https://{NOWHERE}:2380");
     added(n1, &["nobody", "--learner"], &url)?;
-    let server = format!("\nbackend api\n    server nobody {NOWHERE}:2379 check");
-    let edited = lb.read_text(CONFIG)?.replacen("\nbackend api", &server, 1);
+    let server = format!("\nlisten api\n    server nobody {NOWHERE}:2379 check");
+    let edited = lb.read_text(CONFIG)?.replacen("\nlisten api", &server, 1);
     lb.write(CONFIG, &edited, 0o644)?;
     lb.ok(["systemctl", "reload", "haproxy"])?;
 

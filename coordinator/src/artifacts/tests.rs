@@ -44,7 +44,11 @@ async fn comes_back_from_any_offset() {
     assert_eq!(upload.unwrap(), Upload::Stored);
     let again = artifacts.receive("admin/root", header(), chunks(&[])).await;
     assert_eq!(again.unwrap(), Upload::AlreadyThere);
-    assert_eq!(artifacts.list().unwrap(), [header()]);
+    let first = ArtifactRef {
+        sequence: 1,
+        ..header()
+    };
+    assert_eq!(artifacts.list().unwrap(), [first]);
     for offset in [0, 5, CONTENT.len()] {
         let (mut file, left) = artifacts
             .read(&header().digest, offset as u64)

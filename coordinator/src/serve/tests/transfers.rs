@@ -67,7 +67,14 @@ async fn what_was_added_is_fetched_from_any_offset() {
         .await
         .unwrap()
         .into_inner();
-    assert_eq!(listed.artifacts, [header]);
+    // Adding an image archive again makes it the newest.
+    assert_eq!(
+        listed.artifacts,
+        [ArtifactRef {
+            sequence: 2,
+            ..header
+        }]
+    );
 
     let node = bench.node("n1").await;
     let mut client = node.client().await.unwrap();
