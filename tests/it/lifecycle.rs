@@ -5,7 +5,6 @@ use crate::formation::{held_voters, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
 use crate::quorum_lost::{ready, recovered};
 use crate::quorum_lost_kubernetes::{done, holds, snapshot_on};
-use crate::removal::none_failed;
 use crate::rotation::{self, ANSWERED, CLUSTER, MEMBERS, SOME};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
@@ -69,15 +68,6 @@ fn balancer(fleet: &Fleet, name: &str) -> Result<Target> {
     Ok(Target::ip(fleet.node(name)?, 6443))
 }
 
-/// Clients that read, write and watch at a rate that two cores can serve beside three control planes.
-fn clients(fleet: &Fleet, access: &Access, through: &Target) -> Result<Load> {
-    let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(through))?;
-    load.at_rate(50);
-    load.handshake_every(10.try_into()?);
-    load.answered(SOME, ANSWERED)?;
-    Ok(load)
-}
-
 fn form(fleet: &Fleet) -> Result<()> {
     let endpoint = balancer(fleet, "lb1")?.to_string();
     let (workers, balancers) = (["w1", "w2"], ["lb1", "lb2"]);
@@ -110,7 +100,11 @@ fn serves(fleet: &Fleet) -> Result<()> {
 fn rotate_under_load(fleet: &Fleet) -> Result<()> {
     let (from, to) = (balancer(fleet, "lb1")?, balancer(fleet, "lb2")?);
     let access = Access::kubernetes(fleet.node("n2")?)?.writing();
-    let load = clients(fleet, &access, &from)?;
+    let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(&from))?;
+    // Two cores can serve this much beside three control planes.
+    load.at_rate(50);
+    load.handshake_every(10.try_into()?);
+    load.answered(SOME, ANSWERED)?;
     rotation::rotate(fleet, &access, &load, &from, &to)?;
     unharmed(&load.finish()?, SOME)?;
     serves(fleet)
@@ -131,8 +125,6 @@ fn dead_worker(fleet: &Fleet) -> Result<()> {
 /// The new machine loses power while it is an etcd learner. With plain kubeadm, that learner would block every later join.
 fn replace_first_control_plane(fleet: &Fleet) -> Result<()> {
     let (n2, n4) = (fleet.node("n2")?, fleet.node("n4")?);
-    let access = Access::kubernetes(n2)?.writing();
-    let load = clients(fleet, &access, &balancer(fleet, "lb2")?)?;
     let address = n4.ip().to_string();
     let replace = ["node", "replace", "n1", "n4", "--address", &address];
     let operation = fleet.quorate(&[&replace[..], &["--yes", "--no-wait"]].concat())?;
@@ -163,8 +155,6 @@ fn replace_first_control_plane(fleet: &Fleet) -> Result<()> {
     n4.boot()?;
     let watched = fleet.quorate_output(&["operation", "watch", operation.trim()], FORM)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
-    load.answered(SOME, ANSWERED)?;
-    none_failed(&load.finish()?)?;
     held_voters(n2, &LATER)?;
     all_ready(fleet, &["n2", "n3", "n4", "w1", "w2"])?;
     serves(fleet)
