@@ -35,7 +35,7 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     let output = fleet.try_apply(&text, FORM)?;
     let said = format!("{}{}", output.stdout, output.stderr);
     ensure!(output.status == 1, "ended with {}: {said}", output.status);
-    for part in ["n1", "NO_PUBKEY", "apt source in the cluster file"] {
+    for part in ["n1", "NO_PUBKEY", "install.apt.key"] {
         ensure!(said.contains(part), "no {part:?} in: {said}");
     }
     let installed = n1.run(["dpkg-query", "--show", "etcd-server"])?;
