@@ -49,10 +49,14 @@ async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
     Ok(())
 }
 
-pub async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
+async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
     if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
         phase(context, &["addon", addon], config).await?;
     }
+    request_cpu_for_kube_proxy(context).await
+}
+
+pub async fn request_cpu_for_kube_proxy(context: &Context) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
     let made = api.get(kube_proxy::DAEMON_SET).await?;
     if let Some(patch) = made.as_ref().and_then(kube_proxy::request_patch) {

@@ -3,16 +3,14 @@
 
 use super::config::Config;
 use super::documents::{self, Kind};
-use super::phase::phase;
+use super::phase::{ask, phase};
 use super::{bootstrap, claim};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
+use crate::kube::health::workload::Workload;
 use crate::kube::objects::{kube_proxy, kubeadm_config};
 use quorate_proto::v1::{Problem, UploadConfig};
 use serde_json::{Value, json};
-
-/// The fields of a ClusterConfiguration that kubeadm builds CoreDNS and kube-proxy from.
-const ADDON_FIELDS: [&str; 3] = ["dns", "proxy", "imageRepository"];
 
 pub async fn run(context: &Context, action: &UploadConfig) -> Done {
     claim::require(context)?;
@@ -30,11 +28,36 @@ pub async fn run(context: &Context, action: &UploadConfig) -> Done {
     if changes.kubelet {
         phase(context, &["upload-config", "kubelet"], &config.for_init()).await?;
     }
-    if changes.addons {
-        bootstrap::addons(context, &config.for_init()).await?;
+    if changes.dns {
+        update_coredns(context, &config.for_init()).await?;
+    }
+    if changes.proxy {
+        phase(context, &["addon", "kube-proxy"], &config.for_init()).await?;
+        bootstrap::request_cpu_for_kube_proxy(context).await?;
         restart_kube_proxy(context).await?;
     }
     Ok(Outcome::done())
+}
+
+/// Installs CoreDNS, or changes its image, which is all that the documents decide about it. kubeadm's phase would replace the whole
+/// Deployment, and also a Corefile that differs from the default one only in its upstream server.
+async fn update_coredns(context: &Context, config: &str) -> Result<(), Problem> {
+    let (mut api, path) = (Api::new(&context.paths)?, Workload::coredns().path());
+    let Some(mut deployment) = api.get(&path).await? else {
+        return phase(context, &["addon", "coredns"], config).await;
+    };
+    let listed = ask(context, &["config", "images", "list"], config).await?;
+    let image = listed.lines().find(|it| it.contains("/coredns:"));
+    let field = deployment.pointer_mut("/spec/template/spec/containers/0/image");
+    let (Some(image), Some(field)) = (image, field) else {
+        return Err(
+            Problem::new("kubeadm-failed", "cannot determine the image of CoreDNS").at(&path),
+        );
+    };
+    *field = json!(image.trim());
+    let containers = &deployment["spec"]["template"]["spec"]["containers"];
+    let patch = json!({"spec": {"template": {"spec": {"containers": containers}}}});
+    api.merge(&path, &patch).await.map(drop)
 }
 
 /// kube-proxy reads its ConfigMap only when it starts. A changed pod template replaces its pods one at a time.
@@ -53,7 +76,8 @@ async fn restart_kube_proxy(context: &Context) -> Result<(), Problem> {
 struct Changes {
     cluster: bool,
     kubelet: bool,
-    addons: bool,
+    dns: bool,
+    proxy: bool,
 }
 
 impl Changes {
@@ -64,11 +88,14 @@ impl Changes {
         let pair = |kind| (merged(&previous, kind), merged(&current, kind));
         let differs = |(before, after): (Value, Value)| before != after;
         let (before, after) = pair(Kind::Cluster);
+        let moved = before["imageRepository"] != after["imageRepository"];
+        let changed = |addon: &str| moved || before[addon] != after[addon];
+        let enabled = |addon: &str| after[addon]["disabled"] != true;
         Ok(Changes {
             cluster: before != after,
             kubelet: differs(pair(Kind::Kubelet)),
-            addons: differs(pair(Kind::KubeProxy))
-                || ADDON_FIELDS.iter().any(|it| before[it] != after[it]),
+            dns: enabled("dns") && changed("dns"),
+            proxy: enabled("proxy") && (changed("proxy") || differs(pair(Kind::KubeProxy))),
         })
     }
 }
@@ -90,6 +117,10 @@ fn running_version(config_map: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::tool::Output;
+    use crate::host::trial::{self, Programs};
+    use crate::kube::testing::FakeApi;
+    use crate::orders::install::testing::{Folder, context_under};
 
     fn document(kind: Kind, body: &str) -> Vec<String> {
         let (api_version, kind) = (kind.api_version(), kind.name());
@@ -98,23 +129,64 @@ mod tests {
 
     #[test]
     fn only_objects_whose_documents_changed_are_written() {
-        for (kind, body, cluster, kubelet, addons) in [
-            (Kind::Cluster, "# a comment", false, false, false),
-            (Kind::Cluster, "clusterName: a", true, false, false),
-            (Kind::Cluster, "dns: {imageTag: v1}", true, false, true),
-            (Kind::Kubelet, "maxPods: 50", false, true, false),
-            (Kind::KubeProxy, "mode: ipvs", false, false, true),
-            (Kind::Join, "skipPhases: []", false, false, false),
+        for (kind, body, cluster, kubelet, dns, proxy) in [
+            (Kind::Cluster, "# a comment", false, false, false, false),
+            (Kind::Cluster, "clusterName: a", true, false, false, false),
+            (
+                Kind::Cluster,
+                "dns: {imageTag: v1}",
+                true,
+                false,
+                true,
+                false,
+            ),
+            (Kind::Cluster, "imageRepository: a", true, false, true, true),
+            (Kind::Kubelet, "maxPods: 50", false, true, false, false),
+            (Kind::KubeProxy, "mode: ipvs", false, false, false, true),
+            (Kind::Join, "skipPhases: []", false, false, false, false),
         ] {
             let expected = Changes {
                 cluster,
                 kubelet,
-                addons,
+                dns,
+                proxy,
             };
             let changed = document(kind, body);
             assert_eq!(Changes::between(&[], &changed).unwrap(), expected, "{body}");
             assert_eq!(Changes::between(&changed, &[]).unwrap(), expected, "{body}");
         }
+    }
+
+    #[test]
+    fn an_addon_is_installed_when_it_is_enabled_and_left_alone_when_it_is_disabled() {
+        let disabled = document(Kind::Cluster, "proxy: {disabled: true}");
+        assert!(!Changes::between(&[], &disabled).unwrap().proxy);
+        assert!(Changes::between(&disabled, &[]).unwrap().proxy);
+    }
+
+    #[tokio::test]
+    async fn a_running_coredns_gets_only_a_new_image() {
+        let api = FakeApi::start().await;
+        let (context, _) = context_under(api.paths.clone(), Folder::of(&[]));
+        let spec = |image: &str| json!({"replicas": 5, "template": {"spec": {"containers": [{"image": image, "args": ["edited"]}]}}});
+        let path = Workload::coredns().path();
+        api.put(&path, json!({"metadata": {}, "spec": spec("old")}));
+        let play = |words: &[&str], _: &str| {
+            assert!(!words.contains(&"addon"), "{words:?}");
+            Some(Output {
+                stdout: "a.example/kube-proxy:v1\na.example/coredns:v2\n".into(),
+                ..Output::default()
+            })
+        };
+        let programs = Programs {
+            only_reads: |_| true,
+            play: Box::new(play),
+        };
+        trial::begin(programs, None);
+        let result = update_coredns(&context, "").await;
+        trial::end();
+        assert_eq!(result, Ok(()));
+        assert_eq!(api.get(&path)["spec"], spec("a.example/coredns:v2"));
     }
 
     #[test]
