@@ -44,7 +44,7 @@ fn shorten(line: &str) -> String {
 
 /// Whether a program's last lines say that it exited because another service was unavailable or slow. A restart may cure that.
 pub fn blames_dependency(lines: &[String]) -> bool {
-    const SIGNS: [&str; 9] = [
+    const SIGNS: [&str; 10] = [
         "connection refused",
         "deadline exceeded",
         "i/o timeout",
@@ -53,8 +53,10 @@ pub fn blames_dependency(lines: &[String]) -> bool {
         "leaderelection lost",
         "leader election lost",
         "PostStartHook",
-        // etcd, when it cannot reach the members that it is to join.
-        "discovery failed",
+        // etcd, when the members that it is to join cannot be reached or do not list it yet. It logs every failed start, whatever the
+        // cause, as "discovery failed".
+        "cannot fetch cluster info",
+        "error validating peerURLs",
     ];
     // A stack trace may follow the message.
     let messages = lines.iter().rev().filter(|line| !is_stack_trace(line));
@@ -83,6 +85,14 @@ mod tests {
                 true,
             ),
             ("E0101 \"leaderelection lost\"", true),
+            (
+                r#"{"msg":"discovery failed","error":"cannot fetch cluster info from peer urls"}"#,
+                true,
+            ),
+            (
+                r#"{"msg":"discovery failed","error":"bind: cannot assign requested address"}"#,
+                false,
+            ),
             ("dial: connection refused\na\nb\nError: bad policy", false),
             (
                 "panic: dial: i/o timeout\n\ngoroutine 1 [running]:\nmain.run(0x1, 0x2)\n /a.go:1\nmain.main()\n /a.go:2",

@@ -88,13 +88,8 @@ async fn serves(context: &Context, config: &Config) -> Result<(), Problem> {
     let access = EtcdAccess::required(&context.paths)?;
     let client = EtcdClient::new(&access, CALL_WITHIN);
     let has_leader = async || client.alarms().await.map_err(|failure| failure.problem());
-    ready::until(
-        context,
-        "the etcd of this node",
-        ready::START_LIMIT,
-        has_leader,
-    )
-    .await?;
+    let pods = [ready::crash::ETCD];
+    ready::until_started(context, "the etcd of this node", &pods, has_leader).await?;
     alarms::clear(context, &access).await?;
     member::healthy(context, config).await
 }
