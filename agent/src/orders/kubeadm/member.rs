@@ -94,14 +94,19 @@ fn server_id(metrics: &str) -> Option<u64> {
 /// Until the etcd of this node serves.
 pub async fn healthy(context: &Context, config: &Config) -> Result<(), Problem> {
     until_started(context, "the etcd of this node", &[ETCD], async || {
-        let answer = plain_get(config.loopback(), METRICS_PORT, "/health", ANSWER).await?;
-        match answer.success() {
-            true => Ok(()),
-            false => Err(Problem::new("etcd-unhealthy", "etcd is not healthy yet")
-                .at(format!("port {METRICS_PORT}"))),
-        }
+        health(config).await
     })
     .await
+}
+
+/// One question to the health endpoint of this node's etcd.
+pub async fn health(config: &Config) -> Result<(), Problem> {
+    let answer = plain_get(config.loopback(), METRICS_PORT, "/health", ANSWER).await?;
+    match answer.success() {
+        true => Ok(()),
+        false => Err(Problem::new("etcd-unhealthy", "etcd is not healthy yet")
+            .at(format!("port {METRICS_PORT}"))),
+    }
 }
 
 /// Whether the etcd of this node runs, healthy or not.

@@ -7,8 +7,9 @@ use crate::host::service;
 use crate::journal::now_ms;
 use crate::kube::health::pod::LOOP_RESTARTS;
 use crate::kube::health::{QUOTED_LINES, blames_dependency, quote};
+use crate::orders::kubeadm::config::Config;
 use crate::orders::kubeadm::layout::Layout;
-use crate::orders::kubeadm::{containers, kubelet};
+use crate::orders::kubeadm::{containers, kubelet, member};
 use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
 use quorate_proto::v1::Problem;
 use std::path::PathBuf;
@@ -41,6 +42,8 @@ const START_ERRORS: [&str; 9] = [
     "CreatePodSandboxError",
     "RunContainerError",
 ];
+/// What the API server exits with after it has tried for 20 s to connect to etcd.
+const NO_STORAGE: &str = "error creating storage factory";
 const CORRECT: &str = "correct the cluster file or the artifact, then apply the cluster file again";
 
 /// Runs `work`, but fails as soon as the kubelet or one of these static pods is in a crash loop or cannot be started. If `work` gives up
@@ -96,6 +99,9 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
                 .next(CORRECT);
         }
         for (pod, history) in pods.iter().zip(&mut histories) {
+            if *pod == API_SERVER {
+                history.note_etcd(etcd_health(context).await.is_some(), now_ms());
+            }
             if let Some(stopped) = stopped(context, pod).await
                 && let Some(code) = history.judge(&stopped, since_ms)
             {
@@ -110,6 +116,15 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
             }
         }
     }
+}
+
+/// `None` unless this node has an etcd that is healthy.
+async fn etcd_health(context: &Context) -> Option<()> {
+    if !Layout::of(&context.paths).etcd_manifest().exists() {
+        return None;
+    }
+    let config = Config::build(context.cluster().ok()?, context.node().ok()?).ok()?;
+    member::health(&config).await.ok()
 }
 
 /// Why a static pod that has a manifest is not running. `None` if it runs, or if that cannot be determined.
@@ -223,13 +238,24 @@ struct PodHistory {
     /// The log folder of the current series of crashes, and the restart count of its first one.
     crashes: Option<(PathBuf, u64)>,
     first_error_ms: Option<i64>,
+    /// Since when this node's etcd has been healthy at every look. It is observed only for the API server.
+    etcd_healthy_ms: Option<i64>,
 }
 
 impl PodHistory {
+    fn note_etcd(&mut self, healthy: bool, at_ms: i64) {
+        self.etcd_healthy_ms = healthy.then_some(self.etcd_healthy_ms.unwrap_or(at_ms));
+    }
+
     /// The code of the permanent failure, if there is one. A failure from before `since_ms` is never enough: its cause may have been
     /// corrected since.
     fn judge(&mut self, stopped: &Stopped, since_ms: i64) -> Option<&'static str> {
         if let Some(run) = &stopped.run {
+            // An API server that cannot connect to a healthy etcd has a wrong address or certificate. Its runs are slow, so two are enough.
+            let had_etcd = self.etcd_healthy_ms.is_some_and(|it| it <= run.first_ms);
+            if had_etcd && run.restarts > 0 && run.lines.iter().any(|it| it.contains(NO_STORAGE)) {
+                return Some(CRASH_LOOP);
+            }
             let crashed =
                 run.last_ms - run.first_ms < SHORT_RUN_MS && !blames_dependency(&run.lines);
             let earlier = self.crashes.take().filter(|it| it.0 == run.folder);

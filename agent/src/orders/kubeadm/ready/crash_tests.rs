@@ -52,6 +52,22 @@ fn waiting_for_etcd_or_losing_a_lease_is_not_a_crash_loop() {
 }
 
 #[test]
+fn an_api_server_that_cannot_connect_to_a_healthy_etcd_is_in_a_crash_loop() {
+    let line = "Error creating leases: error creating storage factory: context deadline exceeded";
+    // Each look is a second and whether etcd is healthy then.
+    let judged = |looks: &[(i64, bool)], restarts: u64| {
+        let mut history = PodHistory::default();
+        for (second, healthy) in looks {
+            history.note_etcd(*healthy, SINCE_MS + second * 1_000);
+        }
+        history.judge(&exited(restarts, 21, line), SINCE_MS)
+    };
+    assert_eq!(judged(&[(2, true), (42, true)], 1), Some(CRASH_LOOP));
+    assert_eq!(judged(&[(2, true), (42, true)], 0), None);
+    assert_eq!(judged(&[(2, true), (30, false), (42, true)], 1), None);
+}
+
+#[test]
 fn crashes_from_before_a_correction_do_not_fail_the_next_attempt() {
     let old = exited(7, -50, BAD_FLAG);
     assert_eq!(verdict(&[old.clone(), old.clone()]), None);
