@@ -1,6 +1,6 @@
 //! Asks the cluster DNS for the `kubernetes` Service, at the address that pods use.
 
-use super::workload::items;
+use super::workload::{Workload, items};
 use crate::kube::api::{Api, cached, escaped};
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
@@ -22,7 +22,8 @@ pub enum Resolution {
     NotInstalled,
     /// With a sentence that says what was resolved.
     Resolved(String),
-    /// A DNS pod answers at its own address, but the Service's address does not lead to it from this node.
+    /// A DNS pod answers at its own address, but the Service's address does not lead to it from this node, and the cluster has no
+    /// kube-proxy. Its replacement may route Service addresses for pods only.
     PodOnly(Problem),
     Failed(Problem),
 }
@@ -59,10 +60,15 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
     Ok(match query(pod, &name).await {
         // A host without a default route cannot send to a Service's address. Pods have a route of their own.
         Ok(()) if error.kind() == ErrorKind::NetworkUnreachable => resolved(pod),
-        Ok(()) => Resolution::PodOnly(
-            failed(format!("{cause}, although the DNS pod at {pod} answers"))
-                .next("check kube-proxy or its replacement, and the pod network between the nodes"),
-        ),
+        Ok(()) => {
+            let problem = failed(format!("{cause}, although the DNS pod at {pod} answers"))
+                .next("check kube-proxy or its replacement, and the pod network between the nodes");
+            // kube-proxy routes Service addresses for the host as it does for pods.
+            match api.get(&Workload::kube_proxy().path()).await? {
+                Some(_) => Resolution::Failed(problem),
+                None => Resolution::PodOnly(problem),
+            }
+        }
         Err(of_pod) => {
             Resolution::Failed(failed(format!("{cause}; the DNS pod at {pod}: {of_pod}")))
         }

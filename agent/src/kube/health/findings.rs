@@ -250,6 +250,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn dns_is_down_if_kube_proxy_does_not_route_its_service() {
+        let api = FakeApi::start().await;
+        put_workload(&api, &Workload::coredns(), &[running(60)]);
+        dns::serve(&api, 0).await;
+        let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let mut service = api.get(dns::SERVICE);
+        service["spec"]["ports"][0]["port"] = json!(silent.local_addr().unwrap().port());
+        api.put(dns::SERVICE, service);
+        assert_eq!(found(&api, "DNS").await.0, Severity::Warning);
+        put_workload(&api, &Workload::kube_proxy(), &[running(60)]);
+        assert_eq!(found(&api, "DNS").await.0, Severity::Fatal);
+    }
+
+    #[tokio::test]
     async fn addons_kube_proxy_and_controllers_are_reported_when_they_are_down() {
         let api = FakeApi::start().await;
         let addon = Workload::system(Controller::DaemonSet, "cni");
