@@ -20,6 +20,11 @@ const NAMED: usize = 20;
 const NODES_KEPT: usize = 100;
 const KUBELET: &str = "KubeletConfiguration.";
 const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
+/// An upload installs an add-on that has been enabled, but never deletes one that has been disabled.
+const ADDONS_DISABLED: [&str; 2] = [
+    "ClusterConfiguration.dns.disabled",
+    "ClusterConfiguration.proxy.disabled",
+];
 
 /// The settings in effect where they differ from the file's. Empty until such a setting changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,7 +131,12 @@ pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -
         let uploaded = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
         let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
         let before = after.bootstrap.as_ref().unwrap_or(&current);
-        let objects = keeping(BOOTSTRAP_TOKENS, before, uploaded);
+        let mut objects = keeping(BOOTSTRAP_TOKENS, before, uploaded);
+        for setting in ADDONS_DISABLED {
+            if settings::is_true(&objects, setting) {
+                objects = keeping(setting, before, objects);
+            }
+        }
         after.bootstrap = (objects != current).then_some(objects);
     } else if done.step == StepKind::JoinWorker {
         // A worker takes its kubelet settings from the ConfigMap, which an older agent does not update.
@@ -251,8 +261,8 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
         ),
         Remedy::ClusterObjects => (
             "any node".to_owned(),
-            "quorate updates kube-proxy and CoreDNS only before the next join or add-on, and creates bootstrap tokens only at bootstrap. \
-             To change them now, edit them with kubectl",
+            "quorate updates kube-proxy and CoreDNS only before the next join or add-on, never deletes them, and creates bootstrap tokens \
+             only at bootstrap. To change them now, edit them with kubectl",
         ),
     };
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();

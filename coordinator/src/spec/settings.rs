@@ -95,6 +95,10 @@ pub fn differences<'a>(old: &'a Settings, new: &'a Settings) -> BTreeSet<&'a str
     changed.map(String::as_str).collect()
 }
 
+pub fn is_true(settings: &Settings, name: &str) -> bool {
+    settings.get(name) == Some(&digest(&true))
+}
+
 fn digest(value: &impl Serialize) -> String {
     let bytes = serde_json::to_vec(value).unwrap_or_default();
     hex::encode(&Sha256::digest(bytes)[..8])

@@ -100,6 +100,18 @@ async fn the_config_maps_are_updated_before_a_new_worker_joins() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn disabling_a_running_kube_proxy_stays_pending_after_an_upload() {
+    let (_world, engine) = formed().await;
+    let config = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
+    let more =
+        cluster_file(&THREE, config) + "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
+    assert_eq!(
+        applied(&engine, more).await,
+        ["ClusterConfiguration.proxy.disabled on "]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn documents_that_an_earlier_release_stored_only_warn() {
     const OLD: &str = "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
                        kubernetesVersion: v1.33.13, apiServer: {certSans: [a.example]}}";
