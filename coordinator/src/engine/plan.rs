@@ -73,7 +73,12 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
         (!side::joined(facts, known)).then(|| agent.architecture().to_owned())
     }));
     let outcome = round::next(facts, intent, *now).outcome;
-    let stages = predict::unroll(facts, intent, *now);
+    // The prediction would wait forever for a step that is running, so that step is planned as if it had not started.
+    let idle = Facts {
+        running: Default::default(),
+        ..facts.clone()
+    };
+    let stages = predict::unroll(&idle, intent, *now);
     let before = facts.members().iter().filter(|m| !m.learner).count();
     let no_work = considered.unchanged && outcome == Outcome::Settled && !record.unproven;
     Ok(PlanResponse {

@@ -199,6 +199,18 @@ async fn a_corrected_file_replaces_a_wait_for_the_old_one() {
     assert!(world.now_ms() - started < 60_000);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_plan_lists_the_step_that_is_running() {
+    let (world, engine) = new_world();
+    node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
+    begin(&engine, kubernetes(1, false, "any")).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let plan = engine.plan("admin/test", kubernetes(1, false, "any")).await;
+    let plan = plan.expect("a plan");
+    let mut steps = plan.stages.iter().flat_map(|stage| &stage.steps);
+    assert!(steps.any(|step| step.node == "n1"), "{plan:?}");
+}
+
 /// Reports that were read before the add arrive after its result.
 #[tokio::test(start_paused = true)]
 async fn a_member_list_older_than_the_add_does_not_end_the_join() {
