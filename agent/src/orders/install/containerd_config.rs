@@ -124,7 +124,7 @@ impl HostConfig {
     }
 
     /// A setting by its path in version 2, whatever version the files have.
-    fn setting(&self, path: &[&str]) -> Option<String> {
+    pub fn setting(&self, path: &[&str]) -> Option<String> {
         strings(&self.flatten(&self.imports, 2), path).pop()
     }
 

@@ -3,7 +3,8 @@
 use super::backups;
 use super::containerd::CONFIG;
 use super::containerd_config::{HostConfig, Import, is_generated};
-use super::merge::strings;
+use super::containerd_versions::{CRI_ONE, IMAGES_TWO};
+use super::merge::{strings, take};
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
@@ -14,14 +15,37 @@ use toml_edit::{DocumentMut, Table};
 
 /// The host's own settings: the current file unless quorate generated it, and otherwise the newest backup.
 pub fn load(paths: &Paths) -> Result<HostConfig, Problem> {
-    let current = paths.at(CONFIG);
-    let older = backups::of(&current).into_iter().rev();
-    for file in std::iter::once(current).chain(older) {
+    let config = paths.at(CONFIG);
+    let older = backups::of(&config).into_iter().rev();
+    for file in std::iter::once(config.clone()).chain(older) {
         if files::read_optional(&file)?.is_some_and(|text| !is_generated(&text)) {
-            return read(paths, &file);
+            let mut host = read(paths, &file)?;
+            if let Ok(running) = read(paths, &config) {
+                keep_storage(&mut host, &running);
+            }
+            return Ok(host);
         }
     }
     Ok(HostConfig::default())
+}
+
+/// Drops the backup's storage settings that are not in effect. Earlier releases replaced the host's file, so their nodes use containerd's
+/// default storage. Changing it now would cut containerd off from its images and running containers.
+fn keep_storage(backup: &mut HostConfig, running: &HostConfig) {
+    for key in ["root", "state"] {
+        if running.setting(&[key]).is_none() {
+            backup.main.remove(key);
+        }
+    }
+    if running.snapshotter().is_none() {
+        for cri in ["cri", CRI_ONE] {
+            take(
+                &mut backup.main,
+                &["plugins", cri, "containerd", "snapshotter"],
+            );
+        }
+        take(&mut backup.main, &["plugins", IMAGES_TWO, "snapshotter"]);
+    }
 }
 
 /// The settings that containerd reads now, whether quorate generated them or not. Empty if they cannot be read.

@@ -154,7 +154,7 @@ fn later_runs_start_from_the_backup_unless_the_file_was_edited() {
     let edited = first.replace("/data/containerd", "/edited");
     for (current, root) in [
         (first.as_str(), "/data/containerd"),
-        (released, "/data/containerd"),
+        (released, "/var/lib/containerd"),
         (&edited, "/edited"),
     ] {
         let (_root, paths) = host(&[(CONFIG, current), (&backup, VERSION_1)]);
@@ -191,4 +191,23 @@ fn a_private_import_makes_the_result_private() {
     assert!(!load(&paths).unwrap().private);
     files::write_atomic(&paths.at(IMPORTED), b"", 0o600).unwrap();
     assert!(load(&paths).unwrap().private);
+}
+
+#[test]
+fn a_node_of_an_earlier_release_keeps_the_storage_that_it_uses() {
+    let backup = format!("{CONFIG}.quorate-backup");
+    let own = format!(
+        "state = '/data/state'{VERSION_1}[plugins.cri.containerd]\nsnapshotter = 'btrfs'\n"
+    );
+    let mut text =
+        "# Written by quorate. Change it through the drop-ins.\nversion = 2\n".to_owned();
+    for _ in 0..2 {
+        let (_root, paths) = host(&[(CONFIG, text.as_str()), (backup.as_str(), own.as_str())]);
+        text = generate(&paths, ONE, "").unwrap();
+        assert!(
+            !text.contains("/data/") && !text.contains("btrfs"),
+            "{text}"
+        );
+        assert!(text.contains("/etc/mirrors"), "{text}");
+    }
 }
