@@ -61,6 +61,15 @@ pub fn restore_original(file: &Path) -> Result<(), Problem> {
     }
 }
 
+/// Puts back what [`keep`] has just kept, with its owner and mode.
+pub fn put_back(file: &Path, content: &[u8]) -> Result<(), Problem> {
+    let newest = numbers(file)?.pop().map(|number| copy(file, number));
+    match newest.filter(|it| files::read(it).is_ok_and(|kept| kept == content)) {
+        Some(kept) => files::write_like(file, &kept, content),
+        None => files::write_atomic(file, content, 0o644),
+    }
+}
+
 fn author(content: &[u8]) -> Author {
     let text = String::from_utf8_lossy(content);
     match intact_digest(&text) {
@@ -155,5 +164,18 @@ mod tests {
         }
         let last_edit = files::read_text(&copy(&file, 10)).unwrap();
         assert_eq!(last_edit, format!("{EDITED}8"));
+    }
+
+    #[test]
+    fn a_failed_change_does_not_expose_the_administrators_file() {
+        use std::os::unix::fs::MetadataExt;
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("haproxy.cfg");
+        files::write_atomic(&file, b"mine", 0o600).unwrap();
+        keep(&file, b"mine").unwrap();
+        files::write_atomic(&file, EDITED.as_bytes(), 0o644).unwrap();
+        put_back(&file, b"mine").unwrap();
+        assert_eq!(files::read(&file).unwrap(), b"mine");
+        assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
     }
 }

@@ -156,7 +156,7 @@ async fn serves(paths: &Paths, order: &ConfigureLoadBalancer) -> bool {
 /// The old file again, so that HAProxy comes back with it after a reboot; the old process has never stopped.
 async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
     let restored = match present {
-        Some(bytes) => files::write_atomic(file, bytes, 0o644),
+        Some(bytes) => backups::put_back(file, bytes),
         None => files::remove(file),
     };
     let reloaded = match service::active_state(UNIT).await {
