@@ -5,6 +5,7 @@ use super::role::Role;
 use crate::context::Context;
 use crate::host::{files, service};
 use crate::orders::install::documents::Documents;
+use crate::orders::load_balancer::{self, render};
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Marks, Problem};
 use std::path::Path;
@@ -43,6 +44,12 @@ pub async fn check(
 ) -> Vec<Finding> {
     let paths = &context.paths;
     let mut findings = vec![judge_mark(&marks.cluster_id, &cluster.id, &paths.marks())];
+    if role.load_balancer && marks.load_balancer.is_empty() {
+        let config = files::read(&paths.at(render::FILE)).unwrap_or_default();
+        let state = service::active_state(load_balancer::UNIT).await;
+        let active = state.is_ok_and(|state| state == "active");
+        findings.push(judge_haproxy(&String::from_utf8_lossy(&config), active));
+    }
     if role.ours {
         findings.push(ok("Leftovers", "this node is part of the cluster already"));
         return findings;
@@ -151,6 +158,28 @@ fn judge_place(place: &Place, found: &[String]) -> Finding {
             .because("this machine was part of another cluster")
             .next("if nothing of it is needed: `kubeadm reset` or stop its etcd, then remove what is named here"),
     )
+}
+
+/// quorate replaces the whole file. The one from HAProxy's package has no frontends.
+fn judge_haproxy(config: &str, active: bool) -> Finding {
+    const NAME: &str = "HAProxyConfig";
+    let frontends = config.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        matches!(words.next()?, "frontend" | "listen").then(|| words.next())?
+    });
+    let frontends = frontends.collect::<Vec<_>>().join(", ");
+    if frontends.is_empty() || render::intact_digest(config).is_some() {
+        return ok(NAME, "HAProxy serves nothing else on this node");
+    }
+    let what = format!("HAProxy would no longer serve these frontends of the host: {frontends}");
+    let problem = Problem::new("haproxy-in-use", what)
+        .at(render::FILE)
+        .because("quorate replaces the file, and restores it when the node is removed")
+        .next("use another machine as the load balancer, or add HAProxyConfig to ignorePreflightErrors to have the file replaced");
+    match active {
+        true => fatal(NAME, problem),
+        false => warning(NAME, problem),
+    }
 }
 
 fn judge_cni(files: &[String]) -> Finding {
@@ -309,5 +338,17 @@ mod tests {
         ] {
             assert_eq!(judge_kubelet(active, configured).severity(), expected);
         }
+    }
+
+    #[test]
+    fn a_haproxy_that_serves_something_else_stops_the_preflight() {
+        let packaged = "global\n\tdaemon\ndefaults\n\tmode http\n# frontend old\n";
+        let own = format!("{packaged}frontend shop\n\tbind :80\nlisten mail\n");
+        assert_eq!(judge_haproxy(packaged, true).severity(), Good);
+        assert_eq!(judge_haproxy(&own, false).severity(), Warning);
+        let finding = judge_haproxy(&own, true);
+        assert_eq!(finding.severity(), Fatal);
+        let what = finding.problem.expect("a problem").what;
+        assert!(what.ends_with("shop, mail"), "{what}");
     }
 }
