@@ -93,7 +93,7 @@ async fn generation() -> Result<Generation, Problem> {
     Generation::parse(&output.stdout).ok_or_else(|| {
         Problem::new(
             "containerd-version",
-            "containerd does not tell a version that we know",
+            "this version of containerd is not supported",
         )
         .at(output.stdout.trim())
         .next("install containerd 1.6 or later")

@@ -48,6 +48,7 @@ impl Generation {
     pub fn of((major, minor, _): (u32, u32, u32)) -> Option<Self> {
         match major {
             0 => None,
+            1 if minor < 6 => None,
             1 => Some(Generation::One),
             2.. => Some(Generation::Two {
                 many_cni_folders: major > 2 || minor >= 1,

@@ -117,7 +117,6 @@ async fn version_of(tool: &str, arguments: &[&str], word: usize) -> Option<(u32,
 /// The version of containerd that the node will have after the installation, if that can be known.
 async fn future_containerd(cluster: &ClusterConfig, offer: &Offer<'_>) -> Option<(u32, u32, u32)> {
     const NAME: &str = "containerd";
-    let upstream = |version: &str| numbers(version.rsplit(':').next()?);
     match way(NAME, cluster, offer) {
         Way::Artifact(digest) => upstream(
             &offer
@@ -129,10 +128,21 @@ async fn future_containerd(cluster: &ClusterConfig, offer: &Offer<'_>) -> Option
         Way::Source(_) => {
             let policy = Tool::new("apt-cache").args(["policy", NAME]);
             let policy = policy.env("LC_ALL", "C").ok().await.ok()?.stdout;
-            upstream(policy.lines().find(|line| line.contains("Candidate:"))?)
+            candidate(&policy)
         }
         Way::Present | Way::Binary | Way::Missing(_) => version_of(NAME, &["--version"], 2).await,
     }
+}
+
+fn upstream(version: &str) -> Option<(u32, u32, u32)> {
+    numbers(version.rsplit(':').next()?)
+}
+
+/// A candidate that is too old proves nothing, because the installation refreshes the package lists first. Ubuntu 22.04 was released
+/// with containerd 1.5, and has later versions among its updates.
+fn candidate(policy: &str) -> Option<(u32, u32, u32)> {
+    let line = policy.lines().find(|line| line.contains("Candidate:"))?;
+    upstream(line).filter(|version| *version >= OLDEST_CONTAINERD)
 }
 
 /// The installation keeps the host's containerd settings. This names those that it cannot keep.
@@ -366,5 +376,17 @@ mod tests {
         };
         let version = future_containerd(&ClusterConfig::default(), &offer).await;
         assert_eq!(version, Some((1, 6, 20)));
+    }
+
+    #[test]
+    fn outdated_package_lists_do_not_refuse_a_fresh_machine() {
+        for (version, expected) in [
+            ("1.5.9-0ubuntu3", None),
+            ("(none)", None),
+            ("1.6.20~ds1-1+deb12u3", Some((1, 6, 20))),
+        ] {
+            let policy = format!("containerd:\n  Installed: (none)\n  Candidate: {version}\n");
+            assert_eq!(candidate(&policy), expected, "{version}");
+        }
     }
 }

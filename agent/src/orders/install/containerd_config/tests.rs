@@ -45,6 +45,7 @@ fn the_generation_is_read_from_the_version() {
                 many_cni_folders: true,
             }),
         ),
+        ("containerd containerd.io 1.5.9 x", None),
         ("containerd", None),
         ("", None),
     ];
