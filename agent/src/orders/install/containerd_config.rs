@@ -225,6 +225,13 @@ pub fn render(
             take(&mut file, &cni("bin_dirs"));
         }
         merge(&mut file, &above);
+        // containerd 2.2.0 and 2.2.1 have a default for config_path, and then refuse mirrors.
+        let registry = |key| ["plugins", IMAGES_TWO, "registry", key];
+        if !names_below(&file, &registry("mirrors")).is_empty()
+            && strings(&file, &registry("config_path")).is_empty()
+        {
+            set(&mut file, &registry("config_path"), "");
+        }
         set(&mut file, &["version"], file_version);
         file
     };

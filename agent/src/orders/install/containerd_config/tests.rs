@@ -151,3 +151,13 @@ fn a_drop_in_that_would_have_no_effect_is_refused() {
         assert_eq!(problem.r#where, "x.toml");
     }
 }
+
+#[test]
+fn mirrors_turn_the_default_config_path_off() {
+    let mirror = format!("[plugins.'{IMAGES_TWO}'.registry.mirrors.'a.example']\nendpoint = ['b']");
+    for (drop_in, expected) in [(mirror.as_str(), true), ("", false)] {
+        let files = drop_ins(&[("x.toml", drop_in)]);
+        let text = render(&settings("v2.2.1"), &files).expect("text");
+        assert_eq!(text.contains("config_path = \"\""), expected, "{text}");
+    }
+}
