@@ -1,6 +1,7 @@
 //! What kube-proxy and network plugins leave in the kernel: their chains, sets, interfaces and routes are removed, and all others stay.
 
 use crate::context::Context;
+use crate::host::files;
 use crate::host::tool::Tool;
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ const INTERFACES: [&str; 23] = [
 /// The route protocol numbers of Calico's Felix, and of BIRD, which administrators run for other purposes too.
 const FELIX: &str = "80";
 const BIRD: &str = "12";
+/// The node's pod subnet, which Flannel's CNI plugin would use in the next cluster until flanneld has replaced it.
+const FLANNEL_LEASE: &str = "/run/flannel/subnet.env";
 
 /// `networks` holds the CNI configurations that stay on the host. A host without one of the tools has nothing of that kind to clean.
 pub async fn clean(context: &Context, networks: &[String]) {
@@ -72,8 +75,12 @@ pub async fn clean(context: &Context, networks: &[String]) {
         }
     }
     let pod_subnets = context.cluster().map_or("", |it| it.pod_subnet.as_str());
-    for command in route_removal(pod_subnets) {
+    let lease = context.paths.at(FLANNEL_LEASE);
+    for command in route_removal(pod_subnets, lease.exists()) {
         quietly("ip", &command).await;
+    }
+    if let Err(problem) = files::remove(&lease) {
+        context.say(format!("cannot remove Flannel's subnet lease: {problem}"));
     }
 }
 
@@ -106,7 +113,8 @@ async fn remove_sets() {
 }
 
 /// Arguments of `ip` that remove Calico's routes, and its address on tunl0, which is a device that cannot be deleted.
-fn route_removal(pod_subnets: &str) -> Vec<Vec<&str>> {
+/// `flannel`: also remove the routes of Flannel's host-gw backend. One of them would hide the subnet that this node gets next.
+fn route_removal(pod_subnets: &str, flannel: bool) -> Vec<Vec<&str>> {
     let mut commands = Vec::new();
     for family in ["-4", "-6"] {
         commands.push(vec![family, "route", "flush", "proto", FELIX]);
@@ -121,6 +129,11 @@ fn route_removal(pod_subnets: &str) -> Vec<Vec<&str>> {
         commands.push(vec![
             family, "address", "flush", "dev", "tunl0", "to", subnet,
         ]);
+        if flannel {
+            commands.push(vec![
+                family, "route", "flush", "proto", "boot", "root", subnet,
+            ]);
+        }
     }
     commands
 }
@@ -235,7 +248,7 @@ COMMIT
     }
 
     #[test]
-    fn removes_calicos_routes_and_keeps_the_hosts() {
+    fn removes_the_plugins_routes_and_keeps_the_hosts() {
         let test = || {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET)
                 .expect("this test needs root");
@@ -249,17 +262,19 @@ COMMIT
                 ("fd00:244::/122", BIRD),
                 ("192.168.7.0/26", FELIX),
                 ("10.244.2.0/26", "static"),
+                ("10.244.3.0/24", "boot"),
                 ("172.16.0.0/12", BIRD),
+                ("192.0.2.0/24", "boot"),
             ] {
                 ip(&["route", "add", "blackhole", block, "proto", protocol]);
             }
-            for command in route_removal("10.244.0.0/16, fd00:244::/56") {
+            for command in route_removal("10.244.0.0/16, fd00:244::/56", true) {
                 ip(&command);
             }
             let left = ip(&["-4", "route"]) + &ip(&["-6", "route"]);
             let left = left.lines().filter_map(|it| it.strip_prefix("blackhole "));
             let left: Vec<&str> = left.filter_map(|it| it.split(' ').next()).collect();
-            assert_eq!(left, ["10.244.2.0/26", "172.16.0.0/12"]);
+            assert_eq!(left, ["10.244.2.0/26", "172.16.0.0/12", "192.0.2.0/24"]);
         };
         std::thread::spawn(test).join().unwrap();
     }
