@@ -58,13 +58,17 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
             continue;
         }
         let full = folder.join(&path);
+        let next = match path.contains("://") {
+            true => "a URL is not fetched; download the file and name its path".to_owned(),
+            false => format!("paths are relative to {}", folder.display()),
+        };
         match files::read_text(&full, MAX_FILE_BYTES) {
             Ok(content) => {
                 attachments.insert(path, content);
             }
             Err(problem) => problems.push(Problem {
                 what: format!("cannot read {}: {}", full.display(), problem.what),
-                next: format!("paths are relative to {}", folder.display()),
+                next,
                 ..problem.at(format!("{label}, {field}"))
             }),
         }
@@ -197,6 +201,14 @@ nodes:
             "{}",
             problems[0].what
         );
+    }
+
+    #[test]
+    fn a_url_has_to_be_downloaded() {
+        let folder = tempfile::tempdir().unwrap();
+        let text = "kubernetes: {addons: ['https://example.org/cni.yaml']}";
+        let problems = collect(text.into(), folder.path(), "f").unwrap_err();
+        assert!(problems[0].next.contains("download"), "{}", problems[0]);
     }
 
     #[test]

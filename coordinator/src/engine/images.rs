@@ -153,7 +153,7 @@ mod tests {
             ],
             "kubernetes": {"config": config, "addons": ["cni.yaml"]},
         });
-        let cni = "spec: {containers: [{image: 'quay.io/cni:v1'}]}";
+        let cni = "apiVersion: v1\nkind: Pod\nspec: {containers: [{image: 'quay.io/cni:v1'}]}";
         let attachments = BTreeMap::from([("cni.yaml".to_owned(), cni.to_owned())]);
         resolve(&file.to_string(), &attachments, &|_| None).expect("a right file")
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 const CONTAINERS: [&str; 2] = ["containers", "initContainers"];
 const DOCKER: &str = "docker.io";
 
-/// By their full names. A manifest that cannot be read is kubectl's to refuse.
+/// By their full names. A manifest that cannot be read has none.
 pub fn of(manifests: &[Manifest]) -> Vec<String> {
     let mut found = BTreeSet::new();
     for manifest in manifests {

@@ -218,6 +218,9 @@ impl Resolver<'_> {
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         let manifests = self.manifests();
         if kubeadm {
+            for manifest in &manifests {
+                self.check_manifest(manifest);
+            }
             let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet);
             self.findings.warnings.extend(differing);
         }

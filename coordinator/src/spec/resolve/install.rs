@@ -1,7 +1,9 @@
 //! What is put on the machines, and into the cluster once it serves.
 
 use super::Resolver;
-use quorate_proto::v1::{AptSource, ContainerdConfig, Manifest};
+use quorate_proto::kubeadm::documents::read;
+use quorate_proto::v1::{AptSource, ContainerdConfig, Manifest, Problem};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 impl Resolver<'_> {
@@ -15,6 +17,34 @@ impl Resolver<'_> {
                 yaml: self.attachment("kubernetes.addons", path),
             })
             .collect()
+    }
+
+    /// Otherwise kubectl would be the first to read an add-on, after the first control plane has been formed.
+    pub(super) fn check_manifest(&mut self, manifest: &Manifest) {
+        let name = &manifest.name;
+        let is_object = |it: &Value| it["apiVersion"].is_string() && it["kind"].is_string();
+        let cause = match read(&manifest.yaml) {
+            Ok(documents) if documents.is_empty() => {
+                let warning = format!("the add-on {name} is empty, so nothing is applied from it");
+                self.findings.warnings.push(warning);
+                return;
+            }
+            Ok(documents) => match documents.iter().position(|it| !is_object(it)) {
+                Some(at) => format!("document {} lacks apiVersion or kind", at + 1),
+                None => return,
+            },
+            Err(problem) => problem.what,
+        };
+        let problem = Problem::new(
+            "file-invalid",
+            format!("{name} is not a Kubernetes manifest"),
+        )
+        .at("cluster file, kubernetes.addons")
+        .because(cause)
+        .next(
+            "correct the file or download it again; render a Helm chart with `helm template` first",
+        );
+        self.problems.push(problem);
     }
 
     pub(super) fn containerd(&mut self) -> ContainerdConfig {

@@ -363,3 +363,25 @@ fn kubernetes_is_taken_from_1_31_on() {
         assert_eq!(resolved.is_ok(), taken, "{version}");
     }
 }
+
+#[test]
+fn an_addon_that_is_no_manifest_is_refused() {
+    const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.4\nkubernetes: {addons: [cni.yaml]}\n\
+                        nodes: [{name: cp1, address: 10.0.0.1, roles: [control-plane]}]\n";
+    let examined = |yaml: &str| {
+        let attachments = BTreeMap::from([("cni.yaml".to_owned(), yaml.to_owned())]);
+        super::examine(FILE, &attachments, &|_| None).map(|it| it.warnings.len())
+    };
+    let list = "# A list.\n---\napiVersion: v1\nkind: List\nitems: []\n---\n";
+    assert_eq!(examined(list), Ok(0));
+    assert_eq!(examined(""), Ok(1));
+    for (yaml, cause) in [
+        ("404: Not Found", "document 1"),
+        ("<html></html>", "document 1"),
+        ("apiVersion: v1\nkind: List\n---\nipam: {}", "document 2"),
+        ("kind: [", "not YAML"),
+    ] {
+        let problems = examined(yaml).expect_err(yaml);
+        assert!(problems[0].cause.contains(cause), "{}", problems[0]);
+    }
+}
