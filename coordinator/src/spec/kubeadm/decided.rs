@@ -3,7 +3,8 @@
 //! A document may repeat such a setting in any spelling. The repetition is removed, so that each node gets its own value and the stored
 //! documents stay valid when the endpoint moves. A contradiction is a mistake.
 
-use super::{API_SERVER, CONTROLLERS, ETCD, Findings, KUBELET, dotted, minor, take, text};
+use super::{API_SERVER, CONTROLLERS, ETCD, Findings, KUBELET};
+use super::{argument_lists, dotted, minor, take, text};
 use crate::spec::{address, subnets};
 use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::kubeadm::{API_PORT, CRI_SOCKET};
@@ -112,6 +113,7 @@ impl Decided<'_> {
         }
         drop_example_token(kind, document, findings);
         self.check_dns(kind, document, findings);
+        self.check_listeners(kind, document, findings);
     }
 
     fn repeats(
@@ -204,6 +206,36 @@ impl Decided<'_> {
         }
     }
 
+    /// A file for kubeadm itself may have a component listen on the address of one node. Here other nodes get the document too.
+    fn check_listeners(&self, kind: Kind, document: &Value, findings: &mut Findings) {
+        let gets_it = |node: &NodeConfig| match kind {
+            Kind::Init | Kind::Cluster => node.member,
+            Kind::Join => !node.member,
+            Kind::Kubelet | Kind::KubeProxy => true,
+        };
+        for (field, value) in listeners(kind, document) {
+            let items = value.split(',');
+            let addresses = items.filter_map(|it| it.rsplit("://").next());
+            let hosts: Vec<String> = addresses
+                .filter_map(|it| address::parse_endpoint(it.trim(), API_PORT).ok())
+                .map(|it| it.host)
+                .collect();
+            let mut nodes = self.nodes.iter();
+            let Some(owner) = nodes.find(|it| hosts.contains(&it.address)) else {
+                continue;
+            };
+            let mut nodes = self.nodes.iter();
+            if let Some(other) = nodes.find(|it| gets_it(it) && it.name != owner.name) {
+                let what = format!(
+                    "has {}, the address of {}, but {} gets this document too and cannot listen on that address",
+                    owner.address, owner.name, other.name
+                );
+                let next = "remove it from the document, or listen on all addresses with 0.0.0.0";
+                findings.mistake(kind, &field, &what, next);
+            }
+        }
+    }
+
     /// Any other address may be a node-local DNS cache. The default one is often copied from another cluster's kubelet.
     fn check_dns(&self, kind: Kind, document: &Value, findings: &mut Findings) {
         let services = &self.cluster.service_subnet;
@@ -216,6 +248,26 @@ impl Decided<'_> {
             findings.mistake(kind, "clusterDNS", &what, next);
         }
     }
+}
+
+/// The fields and arguments that say where a component listens, with their values.
+fn listeners(kind: Kind, document: &Value) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for (field, value) in document.as_object().into_iter().flatten() {
+        if field == "address" || field == "bindAddress" || field.ends_with("BindAddress") {
+            found.push((field.clone(), text(value)));
+        }
+    }
+    for list in argument_lists(kind) {
+        let arguments = document.pointer(list).and_then(Value::as_array);
+        for argument in arguments.into_iter().flatten() {
+            let flag = argument["name"].as_str().unwrap_or_default();
+            if flag == "address" || flag.ends_with("bind-address") || flag.starts_with("listen-") {
+                found.push((name(list, Some(flag)), text(&argument["value"])));
+            }
+        }
+    }
+    found
 }
 
 fn name(pointer: &str, argument: Option<&str>) -> String {

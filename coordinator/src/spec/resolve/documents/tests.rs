@@ -140,6 +140,9 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
         (Join, "nodeRegistration: {criSocket: 'unix:///run/crio/crio.sock'}", "nodeRegistration.criSocket", "containerd.sock"),
         (Join, "nodeRegistration: {kubeletExtraArgs: [{name: node-labels, value: 'a=b,node-role.kubernetes.io/worker='}]}", "nodeRegistration.kubeletExtraArgs.node-labels", "nodes[].labels"),
         (Cluster, "apiServer: {extraArgs: [{name: anonymous-auth, value: 'false'}]}", "apiServer.extraArgs.anonymous-auth", "AuthenticationConfiguration"),
+        (Kubelet, "address: 10.0.0.1", "address", "but w1 gets this document too"),
+        (KubeProxy, "metricsBindAddress: '10.0.0.2:10249'", "metricsBindAddress", "the address of w1"),
+        (Cluster, "etcd: {local: {extraArgs: [{name: listen-metrics-urls, value: 'http://127.0.0.1:2381,http://10.0.0.2:2381'}]}}", "etcd.local.extraArgs.listen-metrics-urls", "but cp1 gets"),
     ];
     for (kind, fields, field, hint) in cases {
         let found = examined("v1.33.4", &document(kind, fields));
@@ -251,4 +254,14 @@ fn v1beta3_is_converted() {
         accepted(&config.join("---\n")),
         accepted(&converted.join("---\n"))
     );
+}
+
+#[test]
+fn the_only_control_plane_may_listen_on_its_own_address() {
+    for address in ["10.0.0.1", "0.0.0.0"] {
+        let fields =
+            format!("scheduler: {{extraArgs: [{{name: bind-address, value: {address}}}]}}");
+        let (documents, _) = accepted(&document(Kind::Cluster, &fields));
+        assert_eq!(documents[0]["scheduler"]["extraArgs"][0]["value"], address);
+    }
 }
