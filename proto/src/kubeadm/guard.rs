@@ -158,7 +158,9 @@ fn conflict(kind: Kind, field: &str, why: &str) -> Problem {
         kind.name()
     ));
     problem.code = "kubeadm-guarded-field".to_owned();
-    problem.at(format!("{} {field}", kind.name()))
+    problem
+        .at(format!("{} {field}", kind.name()))
+        .next("remove it from the document")
 }
 
 #[cfg(test)]

@@ -8,9 +8,37 @@ const V1BETA3: &str = "kubeadm.k8s.io/v1beta3";
 /// kubeadm's default, which most v1beta3 files repeat.
 const CONTROL_PLANE_TIMEOUT: &str = "4m0s";
 
-/// Returns the document, followed by an InitConfiguration if a setting has moved there in v1beta4.
+/// Returns the document and any further ones to which settings of it have moved.
 pub fn normalize(mut document: Value) -> Vec<Value> {
     drop_nulls(&mut document);
+    let disabled = disable_skipped_addons(&mut document);
+    let mut documents = to_v1beta4(document);
+    documents.extend(disabled);
+    documents
+}
+
+/// v1beta3 can leave out kube-proxy or CoreDNS only by skipping its phase. Returns the ClusterConfiguration that says the same.
+fn disable_skipped_addons(document: &mut Value) -> Option<Value> {
+    if document["kind"] != Kind::Init.name() {
+        return None;
+    }
+    let phases = document.get_mut("skipPhases")?.as_array_mut()?;
+    let mut cluster = Kind::Cluster.document();
+    for (phase, addon) in [("addon/kube-proxy", "proxy"), ("addon/coredns", "dns")] {
+        if phases.iter().any(|it| it == phase || it == "addon") {
+            cluster[addon] = json!({"disabled": true});
+        }
+        phases.retain(|it| it != phase);
+    }
+    phases.retain(|it| it != "addon");
+    if phases.is_empty() {
+        take(document, "/skipPhases");
+    }
+    (cluster != Kind::Cluster.document()).then_some(cluster)
+}
+
+/// Returns the document, followed by an InitConfiguration if a setting has moved there in v1beta4.
+fn to_v1beta4(mut document: Value) -> Vec<Value> {
     let kinds = [Kind::Init, Kind::Cluster, Kind::Join];
     let kind = kinds.into_iter().find(|it| document["kind"] == it.name());
     let Some(kind) = kind.filter(|_| document["apiVersion"] == V1BETA3) else {

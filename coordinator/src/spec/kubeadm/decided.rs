@@ -57,6 +57,7 @@ const SETTINGS: &[(&[Kind], &str, Option<&str>, Source)] = &[
     (&[Kind::Init], "/localAPIEndpoint/advertiseAddress", None, NodeAddress),
     (&[Kind::Init, Kind::Join], "/nodeRegistration/name", None, NodeName),
     (&[Kind::Init, Kind::Join], "/nodeRegistration/criSocket", None, Socket),
+    (&[Kind::Init, Kind::Join], KUBELET, Some("hostname-override"), NodeName),
     (&[Kind::Init, Kind::Join], KUBELET, Some("node-ip"), NodeAddress),
     (&[Kind::Init, Kind::Join], KUBELET, Some("container-runtime-endpoint"), Socket),
     (&[Kind::Init, Kind::Join], KUBELET, Some("cluster-domain"), DnsDomain),
@@ -130,7 +131,7 @@ impl Decided<'_> {
         }
         if self.is_placeholder(source, &given) {
             let what = format!(
-                "is {given}, a placeholder of `kubeadm config print`; it is ignored in favor of {}",
+                "is {given}, a placeholder; it is ignored in favor of {}",
                 self.decider(source).0
             );
             findings.warn(kind, field, &what);
@@ -174,7 +175,9 @@ impl Decided<'_> {
             NodeName => given == "node",
             NodeAddress => given == "1.2.3.4",
             Version => minor(&self.cluster.version).is_some_and(|minor| {
-                given == format!("1.{minor}.0") || given == format!("stable-1.{minor}")
+                matches!(given, "stable" | "stable-1")
+                    || given == format!("1.{minor}.0")
+                    || given == format!("stable-1.{minor}")
             }),
             Endpoint | PodSubnet | ServiceSubnet | DnsDomain | Socket | Fixed(..) => false,
         }

@@ -143,6 +143,7 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
         (Kubelet, "address: 10.0.0.1", "address", "but w1 gets this document too"),
         (KubeProxy, "metricsBindAddress: '10.0.0.2:10249'", "metricsBindAddress", "the address of w1"),
         (Cluster, "etcd: {local: {extraArgs: [{name: listen-metrics-urls, value: 'http://127.0.0.1:2381,http://10.0.0.2:2381'}]}}", "etcd.local.extraArgs.listen-metrics-urls", "but cp1 gets"),
+        (Init, "skipPhases: [addon/kube-proxy, etcd]", "skipPhases", "remove it from the document"),
     ];
     for (kind, fields, field, hint) in cases {
         let found = examined("v1.33.4", &document(kind, fields));
@@ -264,4 +265,32 @@ fn the_only_control_plane_may_listen_on_its_own_address() {
         let (documents, _) = accepted(&document(Kind::Cluster, &fields));
         assert_eq!(documents[0]["scheduler"]["extraArgs"][0]["value"], address);
     }
+}
+
+#[test]
+fn a_skipped_addon_phase_disables_the_addon() {
+    for (phases, disabled) in [
+        ("addon/kube-proxy", "proxy: {disabled: true}"),
+        ("addon/coredns", "dns: {disabled: true}"),
+        ("addon", "dns: {disabled: true}, proxy: {disabled: true}"),
+    ] {
+        let (cluster, _) = accepted(&document(Kind::Cluster, disabled));
+        let expected = [vec![Kind::Init.document()], cluster].concat();
+        for version in ["v1beta3", "v1beta4"] {
+            let init = document(Kind::Init, &format!("skipPhases: [{phases}]"));
+            let (documents, _) = accepted(&init.replace("v1beta4", version));
+            assert_eq!(documents, expected, "{phases} {version}");
+        }
+    }
+}
+
+#[test]
+fn the_version_stable_and_a_repeated_hostname_are_removed() {
+    let (documents, warnings) = accepted(&document(Kind::Cluster, "kubernetesVersion: stable"));
+    assert_eq!(documents, [Kind::Cluster.document()]);
+    assert!(warnings[0].contains("v1.33.4"), "{warnings:?}");
+    let fields = "nodeRegistration: {kubeletExtraArgs: [{name: hostname-override, value: cp1}]}";
+    let (documents, _) = accepted(&document(Kind::Init, fields));
+    let arguments = &documents[0]["nodeRegistration"]["kubeletExtraArgs"];
+    assert_eq!(arguments, &json!([]));
 }
