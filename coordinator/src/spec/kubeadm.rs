@@ -40,7 +40,7 @@ impl Findings {
 /// The lists of `{name, value}` arguments in a document of this kind, as JSON pointers.
 fn argument_lists(kind: Kind) -> &'static [&'static str] {
     match kind {
-        Kind::Cluster => &[API_SERVER, CONTROLLERS, "/scheduler/extraArgs", ETCD],
+        Kind::Cluster => &[API_SERVER, CONTROLLERS, SCHEDULER, ETCD],
         Kind::Init | Kind::Join => &[KUBELET],
         Kind::Kubelet | Kind::KubeProxy => &[],
     }
@@ -48,6 +48,7 @@ fn argument_lists(kind: Kind) -> &'static [&'static str] {
 
 const API_SERVER: &str = "/apiServer/extraArgs";
 const CONTROLLERS: &str = "/controllerManager/extraArgs";
+const SCHEDULER: &str = "/scheduler/extraArgs";
 const ETCD: &str = "/etcd/local/extraArgs";
 const KUBELET: &str = "/nodeRegistration/kubeletExtraArgs";
 

@@ -1,6 +1,6 @@
 //! Command-line arguments that kubeadm accepts and that keep a component from running.
 
-use super::{API_SERVER, Findings, KUBELET, argument_lists, dotted, text};
+use super::{API_SERVER, CONTROLLERS, Findings, KUBELET, SCHEDULER, argument_lists, dotted, text};
 use quorate_proto::kubeadm::documents::Kind;
 use serde_json::Value;
 
@@ -8,12 +8,13 @@ const ANONYMOUS_PATHS: &str = "remove it, and limit anonymous requests to the pa
     AuthenticationConfiguration whose anonymous.conditions list /livez, /readyz, /healthz and \
     /api/v1/namespaces/kube-public/configmaps/cluster-info (Kubernetes 1.32 or later; see `man quorate-cluster-file`)";
 
-pub fn check(kind: Kind, document: &Value, findings: &mut Findings) {
+/// `driver` is containerd's cgroup driver, if it is known.
+pub fn check(kind: Kind, document: &Value, driver: Option<&str>, findings: &mut Findings) {
     for list in argument_lists(kind) {
         let arguments = document.pointer(list).and_then(Value::as_array);
         for argument in arguments.into_iter().flatten() {
             if let Some(name) = argument["name"].as_str()
-                && let Some((what, next)) = mistake(list, name, &text(&argument["value"]))
+                && let Some((what, next)) = mistake(list, name, &text(&argument["value"]), driver)
             {
                 findings.mistake(kind, &format!("{}.{name}", dotted(list)), &what, next);
             }
@@ -22,7 +23,7 @@ pub fn check(kind: Kind, document: &Value, findings: &mut Findings) {
 }
 
 /// What is wrong with one argument, and the next step.
-fn mistake(list: &str, name: &str, value: &str) -> Option<(String, String)> {
+fn mistake(list: &str, name: &str, value: &str, driver: Option<&str>) -> Option<(String, String)> {
     if name.starts_with('-') || name.contains(['=', ' ']) {
         let bare = name.trim_start_matches('-');
         let (bare, value) = bare.split_once(['=', ' ']).unwrap_or((bare, value));
@@ -49,6 +50,20 @@ fn mistake(list: &str, name: &str, value: &str) -> Option<(String, String)> {
                 )
             })
         }
+        (KUBELET, "cgroup-driver") => driver.filter(|it| *it != value).map(|driver| {
+            (
+                format!("is {value:?}, but containerd uses {driver}: pods would not start"),
+                "remove it from the document; kubernetes.containerd.systemdCgroup and the KubeletConfiguration's cgroupDriver choose the driver"
+                    .to_owned(),
+            )
+        }),
+        (KUBELET, "container-runtime" | "network-plugin" | "cni-bin-dir" | "cni-conf-dir")
+        | (API_SERVER, "insecure-port" | "insecure-bind-address")
+        | (CONTROLLERS, "pod-eviction-timeout" | "experimental-cluster-signing-duration")
+        | (CONTROLLERS | SCHEDULER, "port" | "address") => Some((
+            "was removed before Kubernetes 1.31, and a component does not start with an unknown argument".to_owned(),
+            "remove it from the document".to_owned(),
+        )),
         _ => None,
     }
 }

@@ -5,8 +5,10 @@
 
 use super::{Findings, minor, text};
 use quorate_proto::kubeadm::documents::Kind;
+use quorate_proto::token::is_dns_name;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::LazyLock;
 
 /// The newest Kubernetes 1.x whose fields are all in `schema.txt`.
@@ -63,6 +65,7 @@ impl Walk<'_> {
             }
             (Value::Object(map), ..) if TYPES.contains_key(of) => self.fields(path, of, map),
             (Value::String(word), ..) if of.contains('|') => self.word(path, of, word),
+            (Value::String(name), ..) if of == "host" => self.host(path, name),
             _ if is_scalar_of(of, value) => {}
             _ => {
                 let what = format!("must be {}, not {}", expected(of), described(value));
@@ -135,6 +138,16 @@ impl Walk<'_> {
             .find(has)
             .filter(|_| path.is_empty())?;
         Some(format!("it belongs in a {} document", other.name()))
+    }
+
+    /// A name in a certificate: an IP address or a DNS name, which may be a wildcard.
+    fn host(&mut self, path: &str, name: &str) {
+        let domain = name.strip_prefix("*.").unwrap_or(name);
+        if name.parse::<IpAddr>().is_err() && !is_dns_name(&domain.to_lowercase()) {
+            let what = format!("is {name:?}, which is neither an IP address nor a DNS name");
+            let next = "write one name or address, without a scheme or a port";
+            self.findings.mistake(self.kind, path, &what, next);
+        }
     }
 
     /// A value that resembles no known one passes: Kubernetes adds values too.
@@ -283,7 +296,7 @@ mod tests {
 
     #[test]
     fn every_type_in_the_schema_is_defined() {
-        const SCALARS: [&str; 6] = ["any", "string", "bool", "int", "number", "duration"];
+        const SCALARS: [&str; 7] = ["any", "string", "bool", "int", "number", "duration", "host"];
         let used = TYPES.values().flat_map(|fields| fields.values().copied());
         for of in used.chain(Kind::ALL.map(Kind::name)) {
             let of = of.trim_matches(['[', ']', '{', '}', '!']);

@@ -100,7 +100,7 @@ impl Resolver<'_> {
         let (kind, cluster) = (document.kind, decided.cluster);
         let mut found = Findings::default();
         schema::check(kind, &document.value, &cluster.version, &mut found);
-        arguments::check(kind, &document.value, &mut found);
+        arguments::check(kind, &document.value, self.containerd_driver(), &mut found);
         decided.apply(kind, &mut document.value, &mut found);
         let placed = |problem: Problem| {
             let place = format!("{}, {}", document.place, problem.r#where);
@@ -133,11 +133,18 @@ impl Resolver<'_> {
             .collect()
     }
 
-    /// What a drop-in says of it is containerd's to read.
-    fn check_cgroups(&mut self, driver: &str) {
+    /// containerd's cgroup driver. It is not known if there are drop-ins, which may change it.
+    fn containerd_driver(&self) -> Option<&'static str> {
         let containerd = &self.file.kubernetes.containerd;
         let systemd = containerd.systemd_cgroup.unwrap_or(true);
-        if containerd.drop_ins.is_empty() && systemd != (driver == SYSTEMD) {
+        let driver = if systemd { SYSTEMD } else { "cgroupfs" };
+        containerd.drop_ins.is_empty().then_some(driver)
+    }
+
+    fn check_cgroups(&mut self, driver: &str) {
+        if let Some(systemd) = self.containerd_driver().map(|it| it == SYSTEMD)
+            && systemd != (driver == SYSTEMD)
+        {
             self.wrong(
                 "kubernetes.containerd.systemdCgroup",
                 format!("it is {systemd}, and the kubelet's cgroupDriver is {driver:?}: pods start only where both say the same"),

@@ -144,6 +144,11 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
         (KubeProxy, "metricsBindAddress: '10.0.0.2:10249'", "metricsBindAddress", "the address of w1"),
         (Cluster, "etcd: {local: {extraArgs: [{name: listen-metrics-urls, value: 'http://127.0.0.1:2381,http://10.0.0.2:2381'}]}}", "etcd.local.extraArgs.listen-metrics-urls", "but cp1 gets"),
         (Init, "skipPhases: [addon/kube-proxy, etcd]", "skipPhases", "remove it from the document"),
+        (Join, "nodeRegistration: {kubeletExtraArgs: [{name: cgroup-driver, value: cgroupfs}]}", "nodeRegistration.kubeletExtraArgs.cgroup-driver", "containerd uses systemd"),
+        (Init, "nodeRegistration: {kubeletExtraArgs: [{name: cgroup-driver, value: systemd}, {name: container-runtime, value: remote}]}", "nodeRegistration.kubeletExtraArgs.container-runtime", "was removed"),
+        (Cluster, "scheduler: {extraArgs: [{name: port, value: '0'}]}", "scheduler.extraArgs.port", "was removed"),
+        (Cluster, "apiServer: {certSANs: ['*.A.example', 'fd00::1', 'a.example:6443']}", "apiServer.certSANs[2]", "without a scheme or a port"),
+        (Cluster, "encryptionAlgorithm: RSA2048", "encryptionAlgorithm", "did you mean RSA-2048?"),
     ];
     for (kind, fields, field, hint) in cases {
         let found = examined("v1.33.4", &document(kind, fields));
