@@ -86,7 +86,7 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
     ] {
         let overridden = decided::networking(documents.iter().map(|(kind, it)| (*kind, it)), field);
         let actual = overridden.as_ref().unwrap_or(stored);
-        if actual != wanted && !subnets::are_same(actual, wanted) {
+        if !subnets::are_same(actual, wanted) {
             refusals.push(fixed(
                 &format!("kubernetes.{field}"),
                 actual,

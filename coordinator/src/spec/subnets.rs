@@ -126,8 +126,9 @@ pub fn is_subnets(text: &str) -> bool {
 /// Whether both name the same subnets in the same order, however they are spelled.
 pub fn are_same(one: &str, other: &str) -> bool {
     let same = |(one, other)| contains(one, other) && contains(other, one);
-    one.split(',').count() == other.split(',').count()
-        && one.split(',').zip(other.split(',')).all(same)
+    one == other
+        || (one.split(',').count() == other.split(',').count()
+            && one.split(',').zip(other.split(',')).all(same))
 }
 
 /// Whether one of the comma-separated subnets in `outer` contains the subnet `inner`.

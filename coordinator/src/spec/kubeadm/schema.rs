@@ -55,7 +55,12 @@ impl Walk<'_> {
             (Value::Null, ..) => {}
             (Value::Array(items), Some(item), _) => {
                 for (at, value) in items.iter().enumerate() {
-                    self.value(&format!("{path}[{at}]"), item, value);
+                    // In v1beta3 arguments are a map, so an index would not lead the user to one.
+                    let path = match value["name"].as_str().filter(|_| item == "Arg") {
+                        Some(name) => child(path, name),
+                        None => format!("{path}[{at}]"),
+                    };
+                    self.value(&path, item, value);
                 }
             }
             (Value::Object(map), _, Some(item)) => {

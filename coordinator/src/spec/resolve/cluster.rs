@@ -22,6 +22,7 @@ impl Resolver<'_> {
         let kubernetes = &self.with_networking(documents);
         self.check_kubernetes(kubernetes);
         let subnets = self.subnets(kubernetes, nodes, texts);
+        self.place_networking_problems(documents);
         let distribution = match self.file.distribution {
             DistributionField::Kubeadm => Distribution::Kubeadm,
             DistributionField::Etcd => Distribution::Etcd,
@@ -67,6 +68,21 @@ impl Resolver<'_> {
             *value = decided::networking(documents, field).or(own);
         }
         kubernetes
+    }
+
+    /// A wrong subnet or DNS domain that came from a ClusterConfiguration is reported there.
+    fn place_networking_problems(&mut self, documents: &[Document]) {
+        for problem in &mut self.problems {
+            let Some(field) = problem.r#where.strip_prefix("cluster file, kubernetes.") else {
+                continue;
+            };
+            let sets_it = |it: &&Document| {
+                decided::networking(std::iter::once((it.kind, &it.value)), field).is_some()
+            };
+            if let Some(Document { place, .. }) = documents.iter().rfind(sets_it) {
+                problem.r#where = format!("{place}, ClusterConfiguration networking.{field}");
+            }
+        }
     }
 
     /// An etcd cluster of its own has neither pods nor services.

@@ -18,7 +18,7 @@ pub(super) struct Document {
     as_written: Value,
     /// The index of its text, and its place in words.
     text: usize,
-    place: String,
+    pub place: String,
 }
 
 impl Resolver<'_> {

@@ -114,7 +114,7 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
     #[rustfmt::skip]
     let cases = [
         (Cluster, "apiServer: {extraArgs: {audit-log-maxage: '7'}}", "apiServer.extraArgs", r#"[{name: audit-log-maxage, value: "7"}]"#),
-        (Cluster, "apiServer: {extraArgs: [{name: audit-log-maxage, value: 7}]}", "apiServer.extraArgs[0].value", r#"write it as "7""#),
+        (Cluster, "apiServer: {extraArgs: [{name: audit-log-maxage, value: 7}]}", "apiServer.extraArgs.audit-log-maxage.value", r#"write it as "7""#),
         (Cluster, "scheduler: {extraArgs: [--v=2]}", "scheduler.extraArgs[0]", r#"{name: v, value: "2"}"#),
         (Cluster, "scheduler: {extraArgs: [{name: --v, value: '2'}]}", "scheduler.extraArgs.--v", r#"{name: v, value: "2"}"#),
         (Cluster, "scheduler: {extraArgs: [{profiling: 'false'}]}", "scheduler.extraArgs[0]", "has no name"),
@@ -149,6 +149,8 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
         (Cluster, "scheduler: {extraArgs: [{name: port, value: '0'}]}", "scheduler.extraArgs.port", "was removed"),
         (Cluster, "apiServer: {certSANs: ['*.A.example', 'fd00::1', 'a.example:6443']}", "apiServer.certSANs[2]", "without a scheme or a port"),
         (Cluster, "encryptionAlgorithm: RSA2048", "encryptionAlgorithm", "did you mean RSA-2048?"),
+        (Cluster, "networking: {podSubnet: 10.244.0.0}", "networking.podSubnet", "is no subnet"),
+        (Cluster, "networking: {podSubnet: 10.244.0.0/25}", "networking.podSubnet", "/8 to /24"),
     ];
     for (kind, fields, field, hint) in cases {
         let found = examined("v1.33.4", &document(kind, fields));
