@@ -35,6 +35,13 @@ pub fn require(context: &Context) -> Result<(), Problem> {
     .because("an earlier step is missing, or the node was reset meanwhile"))
 }
 
+/// Whether a file is at least as new as the node's copy of the cluster CA. An older one cannot have been created for this cluster.
+pub fn written_since_join(context: &Context, file: &Path) -> bool {
+    let modified = |file: &Path| file.symlink_metadata().ok()?.modified().ok();
+    let joined = modified(&Layout::of(&context.paths).pki().join("ca.crt"));
+    joined.is_some() && modified(file) >= joined
+}
+
 fn decide(present: &str, wanted: &str, leftovers: &[String]) -> Result<(), Problem> {
     let occupied = |what: String| {
         Problem::new("node-occupied", what)

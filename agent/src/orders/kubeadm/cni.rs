@@ -4,13 +4,12 @@
 //! add-on's. Of the newer ones, those of well-known plugins are deleted. Any other is left in place, except the one that containerd was
 //! using, which is renamed.
 
-use super::layout::Layout;
+use super::claim::written_since_join;
 use crate::context::Context;
 use crate::host::files;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::path::Path;
-use std::time::SystemTime;
 
 const CONFIGURATION: &str = "/etc/cni/net.d";
 const STATE: &str = "/var/lib/cni";
@@ -39,8 +38,7 @@ const OF_ADDONS: [&str; 16] = [
 /// Must run before the CA is removed. Returns the text of each network configuration that stays.
 pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
     let folder = context.paths.at(CONFIGURATION);
-    let joined = modified(&Layout::of(&context.paths).pki().join("ca.crt"));
-    let is_new = |name: &str| joined.is_some_and(|at| modified(&folder.join(name)) >= Some(at));
+    let is_new = |name: &str| written_since_join(context, &folder.join(name));
     let first = networks(&folder)?.into_iter().next();
     if let Some(name) = first.filter(|name| is_new(name) && !OF_ADDONS.contains(&name.as_str())) {
         let (file, retired) = (folder.join(&name), folder.join(name + RETIRED));
@@ -70,10 +68,6 @@ fn networks(folder: &Path) -> Result<Vec<String>, Problem> {
     let mut names = files::entries(folder)?;
     names.retain(|name| SUFFIXES.iter().any(|suffix| name.ends_with(suffix)));
     Ok(names)
-}
-
-fn modified(file: &Path) -> Option<SystemTime> {
-    file.symlink_metadata().ok()?.modified().ok()
 }
 
 /// Removes the leases and cached results of the network that a configuration file defines.

@@ -1,6 +1,7 @@
 //! Removes what the kubelet and kubeadm created in the kubelet's directory, after unmounting the pods' volumes. Administrators keep
 //! seccomp profiles and registry credentials there too, and those stay.
 
+use super::claim::written_since_join;
 use super::layout::{KUBELET, KUBELET_SETTINGS, Layout};
 use crate::context::Context;
 use crate::host::files;
@@ -44,7 +45,12 @@ pub fn remove(context: &Context) -> Result<(), Problem> {
             false => files::remove_tree(&folder)?,
         }
     }
-    files::remove_entries(&layout.kubelet("pki"), is_certificate)?;
+    let pki = layout.kubelet("pki");
+    files::remove_entries(&pki, |name| match name {
+        // The kubelet creates this pair only if the administrator has not provided one.
+        "kubelet.crt" | "kubelet.key" => written_since_join(context, &pki.join(name)),
+        _ => is_certificate(name),
+    })?;
     files::remove_entries(&context.paths.at(KUBELET), |name| {
         KUBELET_SETTINGS.contains(&name) || STATE_FILES.contains(&name)
     })?;
@@ -56,8 +62,7 @@ pub fn remove(context: &Context) -> Result<(), Problem> {
 
 fn is_certificate(name: &str) -> bool {
     let rotated = name.starts_with("kubelet-client-") || name.starts_with("kubelet-server-");
-    matches!(name, "kubelet.crt" | "kubelet.key")
-        || rotated && (name.ends_with(".pem") || name.ends_with(".new"))
+    rotated && (name.ends_with(".pem") || name.ends_with(".new"))
         || name.starts_with(files::TEMPORARY)
 }
 
@@ -174,5 +179,23 @@ mod tests {
 ";
         let found = mounts_below(table, Path::new("/k/pods"));
         assert_eq!(found, ["/k/pods/a/b c", "/k/pods/a"].map(PathBuf::from));
+    }
+
+    #[test]
+    fn a_serving_certificate_from_before_the_join_stays() {
+        for provided in [true, false] {
+            let root = tempfile::tempdir().unwrap();
+            let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+            let layout = Layout::of(&context.paths);
+            touch(&layout.pki().join("ca.crt"));
+            let key = layout.kubelet("pki/kubelet.key");
+            touch(&key);
+            if provided {
+                let file = File::open(&key).unwrap();
+                file.set_modified(std::time::UNIX_EPOCH).unwrap();
+            }
+            remove(&context).unwrap();
+            assert_eq!(key.exists(), provided);
+        }
     }
 }
