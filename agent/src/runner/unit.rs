@@ -89,7 +89,7 @@ impl<'a, U: Units> Follower<'a, U> {
             }
             if gone {
                 let verdict = self.launcher.units.verdict(&self.job.unit).await;
-                return Ending::Lost(died(&self.job.unit, &verdict));
+                return Ending::Lost(died(self.job, &verdict));
             }
         }
     }
@@ -153,11 +153,12 @@ fn not_to_run(id: &str, cause: &str) -> Problem {
         .next("none: the agent starts orders by itself")
 }
 
-fn died(unit: &str, verdict: &str) -> Problem {
+fn died(job: &Job, verdict: &str) -> Problem {
+    let node = job.order.node.as_ref().map_or("NODE", |node| &node.name);
     Problem::new("order-interrupted", "the order ended without a result")
-        .at(unit)
+        .at(&job.unit)
         .because(format!("systemd says: {verdict}"))
-        .next("quorate logs NODE")
+        .next(format!("quorate logs {node}"))
 }
 
 #[cfg(test)]

@@ -142,10 +142,12 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     };
     let mut lines = Vec::new();
     let members = if !etcd.known {
+        let member = record.spec.members().next();
+        let member = member.map_or("NODE", |node| &node.config.name);
         Some(
             Problem::new("etcd-unknown", "no member gives a linearizable member list")
                 .because("quorum is lost, or no member's agent is connected")
-                .next("quorate nodes; quorate logs NODE etcd"),
+                .next(format!("quorate nodes; quorate logs {member} etcd")),
         )
     } else if etcd.healthy_voters < etcd.voters {
         Some(

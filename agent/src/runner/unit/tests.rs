@@ -9,7 +9,7 @@ use crate::runner::executor::Execute;
 use crate::testing::soon;
 use quorate_proto::v1::agent_message::Message;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ArtifactRef, Install, JoinMaterial, Order, OrderStatus};
+use quorate_proto::v1::{ArtifactRef, Install, JoinMaterial, NodeConfig, Order, OrderStatus};
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -182,12 +182,17 @@ async fn secrets_are_taken_once_and_recorded_nowhere() {
 
 #[tokio::test]
 async fn a_unit_that_dies_is_noticed_with_its_cause() {
-    let place = place();
+    let mut place = place();
+    place.job.order.node = Some(NodeConfig {
+        name: "cp1".to_owned(),
+        ..NodeConfig::default()
+    });
     let ending = soon("the end", place.launcher(How::Dies).run(&place.job)).await;
     let Ending::Lost(problem) = ending else {
         panic!("not lost");
     };
     assert_eq!(problem.cause, "systemd says: oom-kill");
+    assert_eq!(problem.next, "quorate logs cp1");
 }
 
 #[tokio::test]
