@@ -1,7 +1,8 @@
 //! Takes this node out of its cluster on its own side. Its etcd member must be gone from the cluster already.
 
-use super::{claim, remains};
+use super::{claim, kubelet, remains};
 use crate::context::{Context, Done, Outcome};
+use crate::host::service;
 use crate::marks;
 use quorate_proto::v1::{Marks, Reset};
 
@@ -11,6 +12,13 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
         action.reason
     ));
     remains::take_back(context).await?;
+    // Without its configuration, the kubelet would restart in a loop after the next boot.
+    if service::property(kubelet::UNIT, "UnitFileState")
+        .await
+        .is_ok_and(|state| state == "enabled")
+    {
+        service::disable(kubelet::UNIT).await?;
+    }
     // Last, so that a reset that was cut short is still seen as a node with a cluster on it.
     marks::update(&context.paths, forget)?;
     // After the marks: a repeated reset would take these files for kubeadm's.

@@ -6,7 +6,7 @@ use super::phase::kubeadm;
 use super::ready::crash;
 use super::{CRI_SOCKET, claim, kubelet, ready, remains};
 use crate::context::{Context, Done, Outcome};
-use crate::host::files;
+use crate::host::{files, service};
 use crate::kube::http::{Answer, Call, Connection, Content, Target};
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::marks;
@@ -41,6 +41,8 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
         let config = Config::build(context.cluster()?, context.node()?)?;
         let material = context.material()?;
         let text = config.for_join(&material.token, &material.ca_hashes);
+        // kubeadm starts the kubelet but does not enable it, and a reset has disabled it.
+        service::enable(kubelet::UNIT).await?;
         crash::guard(context, &[], kubeadm(context, &["join"], &text)).await?;
     }
     files::flush(&context.paths.kubernetes())?;

@@ -119,7 +119,7 @@ pub fn join_worker() -> Case {
     let order = JoinWorker { digest: "d".into() };
     let there = |world: &World<'_>| {
         world.runs(CONTAINERD);
-        world.machine().unit(KUBELET).enabled = true;
+        world.machine().unit(KUBELET).enabled = false;
     };
     let order = worker(case(Kubeadm, Action::JoinWorker(order), there));
     Case {

@@ -111,6 +111,21 @@ async fn every_order_ends_the_same_run_twice_and_killed_ahead_of_each_effect() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+#[tokio::test]
+async fn the_kubelet_is_enabled_by_a_join_and_disabled_by_a_reset() {
+    let api = FakeApi::start().await;
+    for (case, enabled) in [
+        (kubeadm::join_worker(), true),
+        (kubeadm::prepare_member(), true),
+        (kubeadm::reset(), false),
+    ] {
+        let world = World::new(&api, case.there);
+        world.run(&case, None).await.1.expect("the order succeeds");
+        let found = world.machine().unit("kubelet.service").enabled;
+        assert_eq!(found, enabled, "{}", row(&case.action));
+    }
+}
+
 /// What is wrong with it.
 async fn tried_out(api: &FakeApi, case: &Case) -> Vec<String> {
     let name = format!("{} ({:?})", row(&case.action), case.distribution);
