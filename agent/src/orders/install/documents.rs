@@ -41,6 +41,7 @@ impl Documents {
     pub fn etcd_data(&self) -> &str {
         self.field("ClusterConfiguration", &["etcd", "local", "dataDir"])
             .and_then(Value::as_str)
+            .filter(|folder| !folder.is_empty())
             .unwrap_or(ETCD_DATA)
     }
 
@@ -101,6 +102,8 @@ mod tests {
         let silent = "kind: ClusterConfiguration\nclusterName: x\n";
         assert_eq!(documents(&[]).etcd_data(), "/var/lib/etcd");
         assert_eq!(documents(&[first, second, silent]).etcd_data(), "/two");
+        let empty = "kind: ClusterConfiguration\netcd: {local: {dataDir: ''}}\n";
+        assert_eq!(documents(&[first, empty]).etcd_data(), "/var/lib/etcd");
     }
 
     #[test]

@@ -135,6 +135,7 @@ impl Config {
     pub fn etcd_data(&self) -> &str {
         self.cluster["etcd"]["local"]["dataDir"]
             .as_str()
+            .filter(|folder| !folder.is_empty())
             .unwrap_or(super::layout::ETCD_DATA)
     }
 

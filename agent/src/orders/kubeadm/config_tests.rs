@@ -102,6 +102,13 @@ fn the_users_values_win_where_they_are_free() {
 }
 
 #[test]
+fn an_empty_data_directory_means_the_default() {
+    let empty = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\netcd: {local: {dataDir: ''}}\n";
+    let config = with_documents(&[empty]).unwrap();
+    assert_eq!(config.etcd_data(), "/var/lib/etcd");
+}
+
+#[test]
 fn a_member_keeps_its_data_where_it_is() {
     let moved = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\netcd: {local: {dataDir: /srv/etcd}}\n";
     for documents in [&[][..], &[moved]] {
