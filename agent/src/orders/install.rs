@@ -15,6 +15,7 @@ mod digests;
 pub mod documents;
 mod etcd_guard;
 mod fetch;
+pub(crate) mod flags;
 pub(crate) mod images;
 pub mod installed;
 pub mod kernel;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 /// Where the kubelet's flags are set.
-const KUBELET_FLAGS: [&str; 2] = ["/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet"];
+pub const KUBELET_FLAGS: [&str; 2] = ["/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet"];
 /// systemd's default limit for starting a unit.
 const LIMIT: Duration = Duration::from_secs(90);
 

@@ -3,6 +3,7 @@
 
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
+use std::path::Path;
 
 pub const MANIFEST: &str = "etcd.yaml";
 
@@ -41,6 +42,23 @@ pub fn own_member(manifest: &str) -> Result<Own, Problem> {
 pub fn data(manifest: &str) -> Result<String, Problem> {
     let data = value(&parse(manifest)?, "--data-dir=");
     data.ok_or_else(|| malformed("it names no --data-dir"))
+}
+
+/// Where its `--wal-dir` is on the host. `None` if it has none, or if that is on no hostPath volume and so ends with the container.
+pub fn wal(manifest: &str) -> Option<String> {
+    let pod = parse(manifest).ok()?;
+    let wal = value(&pod, "--wal-dir=")?;
+    let mounts = pod["spec"]["containers"][0]["volumeMounts"].as_array()?;
+    let holding = mounts.iter().filter_map(|mount| {
+        let rest = Path::new(&wal).strip_prefix(mount["mountPath"].as_str()?);
+        Some((mount, rest.ok()?))
+    });
+    let (mount, rest) = holding.min_by_key(|(_, rest)| rest.components().count())?;
+    let volumes = pod["spec"]["volumes"].as_array()?;
+    let volume = volumes.iter().find(|it| it["name"] == mount["name"])?;
+    let host = Path::new(volume["hostPath"]["path"].as_str()?);
+    let folder = host.join(mount["subPath"].as_str().unwrap_or_default());
+    Some(folder.join(rest).display().to_string())
 }
 
 /// The manifest for a member that is alone.

@@ -5,6 +5,9 @@ use super::claim::written_since_join;
 use super::layout::{KUBELET, KUBELET_SETTINGS, Layout};
 use crate::context::Context;
 use crate::host::files;
+use crate::orders::install::boot::KUBELET_FLAGS;
+use crate::orders::install::flags;
+use crate::paths::Paths;
 use nix::mount::{MntFlags, umount2};
 use quorate_proto::v1::Problem;
 use std::ffi::OsString;
@@ -30,12 +33,51 @@ const STATE_FILES: [&str; 7] = [
     "pod_status_manager_state",
     "graceful_node_shutdown_state",
 ];
+const DROP_INS: &str = "/etc/systemd/system/kubelet.service.d";
 /// Unmounting can reveal mounts that were hidden below.
 const UNMOUNT_ROUNDS: usize = 4;
 
 pub fn remove(context: &Context) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
-    for folder in FOLDERS.map(|name| layout.kubelet(name)) {
+    // This comes first, because the file that names the directory is removed below.
+    if let Some(root) = custom_root(&context.paths)? {
+        remove_state(context, &root)?;
+    }
+    // The kubelet's settings, certificates and device plugins are here with any root directory.
+    remove_state(context, &context.paths.at(KUBELET))?;
+    let pki = layout.kubelet("pki");
+    files::remove_entries(&pki, |name| match name {
+        // The kubelet creates this pair only if the administrator has not provided one.
+        "kubelet.crt" | "kubelet.key" => written_since_join(context, &pki.join(name)),
+        _ => is_certificate(name),
+    })?;
+    files::remove_entries(&context.paths.at(KUBELET), |name| {
+        KUBELET_SETTINGS.contains(&name)
+    })?;
+    files::remove_if_empty(&pki);
+    Ok(())
+}
+
+/// The kubelet's `--root-dir`, from the drop-ins of its unit or from its environment files, which override them.
+fn custom_root(paths: &Paths) -> Result<Option<PathBuf>, Problem> {
+    let folder = paths.at(DROP_INS);
+    let mut names = files::entries(&folder)?;
+    names.retain(|name| name.ends_with(".conf"));
+    let drop_ins = names.iter().map(|name| folder.join(name));
+    let mut text = String::new();
+    for file in drop_ins.chain(KUBELET_FLAGS.map(|file| paths.at(file))) {
+        let bytes = files::read_optional(&file)?.unwrap_or_default();
+        text.push_str(&String::from_utf8_lossy(&bytes));
+        text.push('\n');
+    }
+    let root = flags::value(&text, &["--root-dir"]).filter(|root| root.starts_with('/'));
+    let root = root.filter(|root| Path::new(root) != Path::new(KUBELET));
+    Ok(root.map(|root| paths.at(root)))
+}
+
+/// Removes the pods, plugins and checkpoints in a root directory of the kubelet.
+fn remove_state(context: &Context, root: &Path) -> Result<(), Problem> {
+    for folder in FOLDERS.map(|name| root.join(name)) {
         unmount_below(&folder)?;
         match files::is_relocated(&folder)? {
             true => context.say(format!(
@@ -45,18 +87,8 @@ pub fn remove(context: &Context) -> Result<(), Problem> {
             false => files::remove_tree(&folder)?,
         }
     }
-    let pki = layout.kubelet("pki");
-    files::remove_entries(&pki, |name| match name {
-        // The kubelet creates this pair only if the administrator has not provided one.
-        "kubelet.crt" | "kubelet.key" => written_since_join(context, &pki.join(name)),
-        _ => is_certificate(name),
-    })?;
-    files::remove_entries(&context.paths.at(KUBELET), |name| {
-        KUBELET_SETTINGS.contains(&name) || STATE_FILES.contains(&name)
-    })?;
-    for name in ["pki", "checkpoints"] {
-        files::remove_if_empty(&layout.kubelet(name));
-    }
+    files::remove_entries(root, |name| STATE_FILES.contains(&name))?;
+    files::remove_if_empty(&root.join("checkpoints"));
     Ok(())
 }
 
@@ -136,7 +168,6 @@ mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
     use crate::orders::install::testing::{Folder, context_under};
-    use crate::paths::Paths;
     use std::fs::{File, create_dir_all};
     use std::os::unix::fs::symlink;
 
@@ -196,6 +227,29 @@ mod tests {
             }
             remove(&context).unwrap();
             assert_eq!(key.exists(), provided);
+        }
+    }
+
+    #[test]
+    fn a_custom_root_directory_loses_only_the_kubelets_files() {
+        let drop_in = format!("{DROP_INS}/20-disk.conf");
+        for place in [KUBELET_FLAGS[0], KUBELET_FLAGS[1], drop_in.as_str()] {
+            in_mount_namespace(|root| {
+                let paths = Paths::under(root);
+                for file in [
+                    "/srv/pv/data",
+                    "/data/config.yaml",
+                    "/data/cpu_manager_state",
+                ] {
+                    touch(&paths.at(file));
+                }
+                bind(&paths.at("/srv/pv"), &paths.at("/data/pods/a/volumes/pv"));
+                files::write_atomic(&paths.at(place), b"ARGS=--root-dir=/data", 0o644).unwrap();
+                let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+                remove(&context).unwrap();
+                assert!(paths.at("/srv/pv/data").exists());
+                assert_eq!(files::entries(&paths.at("/data")).unwrap(), ["config.yaml"]);
+            });
         }
     }
 }

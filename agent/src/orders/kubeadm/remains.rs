@@ -61,6 +61,9 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     files::remove_entries(&paths.at(&etcd_data(context)), |name| {
         name == "member" || recover::is_copy(name)
     })?;
+    if let Some(wal) = etcd_pod::wal(&recover::manifest(paths).unwrap_or_default()) {
+        files::remove_entries(&paths.at(&wal), is_wal)?;
+    }
     files::remove(&layout.member_record())?;
     for folder in [layout.manifests(), layout.kubernetes("tmp")] {
         files::remove_entries(&folder, |name| STATIC_PODS.contains(&name))?;
@@ -70,6 +73,13 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
         files::remove(&layout.kubernetes(name))?;
     }
     pki::remove(&layout)
+}
+
+/// etcd names the segments of its write-ahead log by two hexadecimal numbers, and allocates the next one under a temporary name.
+fn is_wal(name: &str) -> bool {
+    let is_number = |text: &str| text.len() == 16 && u64::from_str_radix(text, 16).is_ok();
+    let stem = name.trim_end_matches(".broken").strip_suffix(".wal");
+    stem.is_some_and(|stem| stem.split('-').all(is_number)) || matches!(name, "0.tmp" | "1.tmp")
 }
 
 /// The data directory of etcd's static pod, or the configured one if there is no pod yet.
@@ -230,6 +240,34 @@ mod tests {
             assert_eq!(left.len(), if before_join { 3 } else { 1 }, "{name}");
             let expected: Vec<&str> = expected.into_iter().chain(["99-mine.conf"]).collect();
             assert_eq!(files::entries(&folder).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_separate_write_ahead_log_is_removed_where_the_pod_keeps_it() {
+        let logs = [
+            "/srv/disk/wal/0000000000000000-000000000000001f.wal",
+            "/srv/disk/wal/0.tmp",
+        ];
+        let others = [
+            "/srv/disk/wal/mine.wal",
+            "/fast/wal/0000000000000000-0000000000000000.wal",
+        ];
+        for (mounted_at, kept) in [("/fast", 2), ("/elsewhere", 4)] {
+            let root = tempfile::tempdir().unwrap();
+            let paths = Paths::under(root.path());
+            create(&paths, &[&others, &logs]);
+            let text = etcd_pod::SAMPLE.replace("--name=n2", "--wal-dir=/fast/wal");
+            let volume = serde_json::json!({"name": "wal", "hostPath": {"path": "/srv/disk"}});
+            let mount = serde_json::json!({"name": "wal", "mountPath": mounted_at});
+            let text = etcd_pod::with_volume(&text, &volume, &mount)
+                .unwrap()
+                .unwrap();
+            files::write_atomic(&Layout::of(&paths).etcd_manifest(), text.as_bytes(), 0o600)
+                .unwrap();
+            let left = survivors(&paths, &[&others, &logs]);
+            assert_eq!(left.len(), kept, "{mounted_at}");
+            assert!(left.starts_with(&others), "{left:?}");
         }
     }
 }
