@@ -129,7 +129,7 @@ async fn listing() -> Result<Listing, Problem> {
     if service::active_state("containerd.service").await? != "active" {
         return Err(
             Problem::new("containerd-silent", "containerd is not running")
-                .next("on the node: systemctl status containerd"),
+                .next("quorate logs NODE containerd"),
         );
     }
     let table = ctr(&["images", "ls"]).ok().await?.stdout;
@@ -234,6 +234,7 @@ async fn import(
             .because("the archive is no OCI or Docker archive of this machine's architecture, or the disk is full")
             .next("check the archive with `ctr images import` on a machine with containerd and add it again")
     };
+    let _copies = Copies(&path);
     let plain = decompressed(&path).await.map_err(failed)?;
     ctr(&["images", "import"])
         .args(snapshotter.map(|name| format!("--snapshotter={name}")))
@@ -242,10 +243,18 @@ async fn import(
         .ok()
         .await
         .map_err(failed)?;
-    if let Some(plain) = plain {
-        files::remove(&plain)?;
-    }
     Ok(name)
+}
+
+/// Removes what [`decompressed`] creates beside an archive, also when the import fails or is cancelled.
+struct Copies<'a>(&'a Path);
+
+impl Drop for Copies<'_> {
+    fn drop(&mut self) {
+        for suffix in ["plain", "plain.gz"] {
+            let _ = std::fs::remove_file(format!("{}.{suffix}", self.0.display()));
+        }
+    }
 }
 
 /// A plain copy beside the archive if it is compressed with gzip, which `ctr` of containerd 1.x does not read.

@@ -93,3 +93,22 @@ async fn a_compressed_archive_is_decompressed_and_stays_in_the_cache() {
         assert_eq!(files::read_text(&plain).unwrap(), "layers");
     }
 }
+
+#[tokio::test]
+async fn a_failed_import_leaves_only_the_archive() {
+    use crate::host::tool::Output;
+    use crate::host::trial::{self, Programs};
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("archive");
+    std::fs::write(&file, [0x1f_u8, 0x8b]).unwrap();
+    std::fs::write(file.with_extension("plain"), "layers").unwrap();
+    let programs = Programs {
+        only_reads: |_| true,
+        play: Box::new(|words: &[&str], _: &str| words.contains(&"gzip").then(Output::default)),
+    };
+    trial::begin(programs, None);
+    let imported = import("pause".into(), file, None).await;
+    trial::end();
+    assert_eq!(imported.unwrap_err().code, "image-import");
+    assert_eq!(files::entries(folder.path()).unwrap(), ["archive"]);
+}
