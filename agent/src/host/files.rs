@@ -12,7 +12,7 @@ use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::Problem;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 /// The name prefix of files that are still being written.
@@ -77,6 +77,17 @@ pub fn write_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Proble
     file.as_file().sync_all().map_err(fail)?;
     file.persist(path).map_err(|error| fail(error.error))?;
     sync_folder(folder)
+}
+
+/// [`write_like`], unless `like` is a symbolic link: then `path` becomes a link to the same target. Both must be in one directory.
+pub fn write_or_link_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Problem> {
+    let Ok(target) = fs::read_link(like) else {
+        return write_like(path, like, content);
+    };
+    let fresh = path.with_file_name(format!("{TEMPORARY}link"));
+    remove(&fresh)?;
+    symlink(target, &fresh).map_err(|error| io("link", path, &error))?;
+    rename(&fresh, path)
 }
 
 /// Moves a file or a directory durably. A file that moves to another mount is copied and then removed.

@@ -47,6 +47,16 @@ pub fn keep(context: &Context, file: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
+/// Restores the content that a file had before it was replaced. If the newest backup has that content, it decides the owner and mode, and
+/// whether the file is a symbolic link.
+pub fn put_back(file: &Path, content: &[u8], mode: u32) -> Result<(), Problem> {
+    let newest = of(file).pop();
+    match newest.filter(|it| files::read(it).is_ok_and(|kept| kept == content)) {
+        Some(kept) => files::write_or_link_like(file, &kept, content),
+        None => files::write_atomic(file, content, mode),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,5 +79,19 @@ mod tests {
         };
         let kept: Vec<_> = of(&file).iter().map(read).collect();
         assert_eq!(kept, [("one".into(), 0o600), ("two".into(), 0o600)]);
+    }
+
+    #[test]
+    fn a_symbolic_link_comes_back_as_a_link() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("config.toml");
+        std::fs::write(folder.path().join("managed.toml"), "mine").unwrap();
+        std::os::unix::fs::symlink("managed.toml", &file).unwrap();
+        keep(&context(Folder::of(&[])).0, &file).unwrap();
+        put_back(&file, b"generated", 0o644).unwrap();
+        assert!(!file.is_symlink());
+        put_back(&file, b"mine", 0o644).unwrap();
+        assert!(file.is_symlink());
+        assert_eq!(files::read(&file).unwrap(), b"mine");
     }
 }

@@ -69,7 +69,7 @@ async fn step_back(
         return problem;
     };
     let back = async {
-        files::write_atomic(&context.paths.at(CONFIG), &text, mode)?;
+        backups::put_back(&context.paths.at(CONFIG), &text, mode)?;
         restart().await?;
         files::remove(&context.paths.at(DRAFT))
     };
@@ -113,7 +113,7 @@ async fn write(context: &Context, text: &str, mode: u32) -> Result<Option<Vec<u8
         files::remove(&draft)?;
         return Err(problem);
     }
-    if current.as_deref().is_some_and(|text| !is_generated(text)) {
+    if file.is_symlink() || current.as_deref().is_some_and(|text| !is_generated(text)) {
         backups::keep(context, &file)?;
     }
     files::write_atomic(&file, text.as_bytes(), mode)?;

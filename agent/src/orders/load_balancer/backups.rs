@@ -1,4 +1,4 @@
-//! Earlier configurations, beside the current one: haproxy.cfg.quorate-<n>.
+//! Earlier configurations, beside the current one: haproxy.cfg.quorate-<n>. A symbolic link is kept and restored as a link.
 
 use super::render::intact_digest;
 use crate::host::files;
@@ -22,14 +22,18 @@ enum Author {
 pub fn keep(file: &Path, content: &[u8]) -> Result<(), Problem> {
     let mut numbers = numbers(file)?;
     let last = numbers.last().copied();
+    let is_same = |kept: PathBuf| {
+        kept.read_link().ok() == file.read_link().ok()
+            && files::read(&kept).is_ok_and(|kept| kept == content)
+    };
     // An earlier run was killed before it replaced the file.
-    if last.is_some_and(|it| files::read(&copy(file, it)).is_ok_and(|kept| kept == content)) {
+    if last.is_some_and(|it| is_same(copy(file, it))) {
         return Ok(());
     }
     let next = copy(file, last.map_or(1, |last| last.saturating_add(1)));
     match file.exists() {
         // It may hold passwords that its mode protects.
-        true => files::write_like(&next, file, content)?,
+        true => files::write_or_link_like(&next, file, content)?,
         false => files::write_atomic(&next, content, 0o644)?,
     }
     let written_by = author(content);
@@ -56,7 +60,7 @@ pub fn restore_original(file: &Path) -> Result<(), Problem> {
     }
     let mut copies = numbers(file)?.into_iter().map(|it| copy(file, it));
     match copies.rfind(|copy| is_by(copy, Author::Other)) {
-        Some(original) => files::write_like(file, &original, &files::read(&original)?),
+        Some(original) => files::write_or_link_like(file, &original, &files::read(&original)?),
         None => files::remove(file),
     }
 }
@@ -65,7 +69,7 @@ pub fn restore_original(file: &Path) -> Result<(), Problem> {
 pub fn put_back(file: &Path, content: &[u8]) -> Result<(), Problem> {
     let newest = numbers(file)?.pop().map(|number| copy(file, number));
     match newest.filter(|it| files::read(it).is_ok_and(|kept| kept == content)) {
-        Some(kept) => files::write_like(file, &kept, content),
+        Some(kept) => files::write_or_link_like(file, &kept, content),
         None => files::write_atomic(file, content, 0o644),
     }
 }
@@ -177,5 +181,23 @@ mod tests {
         put_back(&file, b"mine").unwrap();
         assert_eq!(files::read(&file).unwrap(), b"mine");
         assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_symbolic_link_comes_back_as_a_link() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("haproxy.cfg");
+        std::fs::write(folder.path().join("managed.cfg"), "mine").unwrap();
+        std::os::unix::fs::symlink("managed.cfg", &file).unwrap();
+        for failed in [true, false] {
+            keep(&file, b"mine").unwrap();
+            files::write_atomic(&file, EDITED.as_bytes(), 0o644).unwrap();
+            match failed {
+                true => put_back(&file, b"mine").unwrap(),
+                false => restore_original(&file).unwrap(),
+            }
+            assert_eq!(file.read_link().unwrap(), Path::new("managed.cfg"));
+            assert_eq!(files::read(&file).unwrap(), b"mine");
+        }
     }
 }
