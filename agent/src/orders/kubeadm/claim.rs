@@ -9,6 +9,9 @@ use crate::orders::install::documents::Documents;
 use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
 
+/// Accompanies all advice to run `kubeadm reset`.
+pub const RESET_WARNING: &str = "`kubeadm reset` also deletes your own files in /etc/kubernetes/pki, /etc/kubernetes/manifests and /var/lib/kubelet, so copy them first";
+
 /// Marks this node as the order's cluster's, before anything is written for it.
 pub fn claim(context: &Context) -> Result<(), Problem> {
     let wanted = context.cluster()?.id.clone();
@@ -44,8 +47,9 @@ pub fn written_since_join(context: &Context, file: &Path) -> bool {
 
 fn decide(present: &str, wanted: &str, leftovers: &[String]) -> Result<(), Problem> {
     let occupied = |what: String| {
-        Problem::new("node-occupied", what)
-            .next("reset the node first: `kubeadm reset`, or remove it from its cluster")
+        Problem::new("node-occupied", what).next(format!(
+            "remove the node from its cluster, or run `kubeadm reset` on it; {RESET_WARNING}"
+        ))
     };
     match (present.is_empty(), leftovers.is_empty()) {
         (false, _) if present == wanted => Ok(()),
@@ -129,6 +133,12 @@ fn displaced(file: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advice_says_what_kubeadm_reset_deletes() {
+        let next = decide("b", "a", &[]).unwrap_err().next;
+        assert!(next.contains("/etc/kubernetes/pki"), "{next}");
+    }
 
     #[test]
     fn one_node_one_cluster() {

@@ -5,6 +5,7 @@ use super::role::Role;
 use crate::context::Context;
 use crate::host::{files, service};
 use crate::orders::install::documents::Documents;
+use crate::orders::kubeadm::claim::RESET_WARNING;
 use crate::orders::load_balancer::{self, render};
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Marks, Problem};
@@ -82,7 +83,7 @@ fn judge_mark(mark: &str, cluster: &str, file: &Path) -> Finding {
         )
         .because("it was not reset: it has not left that cluster, or was away when it did")
         .next(format!(
-            "where that cluster is managed: quorate node remove NAME; if it is gone, on this node: `kubeadm reset` or stop its etcd, then rm {}",
+            "where that cluster is managed: quorate node remove NAME; if it is gone, on this node: `kubeadm reset` or stop its etcd, then rm {} ({RESET_WARNING})",
             file.display()
         )),
     )
@@ -156,7 +157,7 @@ fn judge_place(place: &Place, found: &[String]) -> Finding {
         Problem::new("leftover", what)
             .at(path.clone())
             .because("this machine was part of another cluster")
-            .next("if nothing of it is needed: `kubeadm reset` or stop its etcd, then remove what is named here"),
+            .next(format!("if nothing of it is needed: `kubeadm reset` or stop its etcd, then remove what is named here; {RESET_WARNING}")),
     )
 }
 
@@ -231,7 +232,9 @@ fn judge_kubelet(active: bool, configured: bool) -> Finding {
         )
         .at(KUBELET_CONF)
         .because("this machine is a node of a cluster that quorate did not make")
-        .next("remove it from there: drain, delete the node, `kubeadm reset`"),
+        .next(format!(
+            "remove it from there: drain, delete the node, `kubeadm reset`; {RESET_WARNING}"
+        )),
     )
 }
 
@@ -313,7 +316,9 @@ mod tests {
         marks::update(&paths, |marks| marks.cluster_id = "theirs".into()).expect("marked");
         let next = judge().problem.expect("a problem").next;
         assert!(next.contains("quorate node remove NAME"), "{next}");
-        let (_, file) = next.rsplit_once("then rm ").expect("a file");
+        let (_, rest) = next.rsplit_once("then rm ").expect("a file");
+        let (file, caution) = rest.split_once(" (").expect("a warning");
+        assert!(caution.contains("/etc/kubernetes/pki"), "{next}");
         fs::remove_file(file).expect("removed");
         assert_eq!(judge().severity(), Good);
     }
