@@ -3,6 +3,7 @@
 
 pub mod cidr;
 mod clock;
+mod containerd_unit;
 pub mod disk;
 pub(crate) mod environment;
 pub mod finding;

@@ -1,5 +1,6 @@
 //! Whether the wanted packages can be had, and whether what is installed fits the cluster's version.
 
+use super::containerd_unit;
 use super::finding::{fatal, ok, warning};
 use super::role::Role;
 use crate::host::tool::Tool;
@@ -63,7 +64,10 @@ pub async fn check(
         let generation = containerd
             .and_then(Generation::of)
             .unwrap_or(Generation::One);
-        findings.push(judge_host_config(containerd_host::load(paths), generation));
+        let unit = containerd_unit::check(paths, role.ours).await;
+        findings.push(
+            unit.unwrap_or_else(|| judge_host_config(containerd_host::load(paths), generation)),
+        );
     }
     findings
 }
