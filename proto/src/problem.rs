@@ -9,13 +9,21 @@ pub const CRASH_LOOP: &str = "crash-loop";
 pub const POD_CANNOT_START: &str = "pod-cannot-start";
 /// The code for an add-on manifest that the API server rejects as invalid.
 pub const MANIFESTS_REFUSED: &str = "manifests-refused";
+/// The code for a cluster DNS that does not resolve Services.
+pub const DNS_UNAVAILABLE: &str = "dns-unavailable";
 /// The code for an order that was ended by `CancelOrder`.
 pub const ORDER_CANCELLED: &str = "order-cancelled";
 
 impl Problem {
     /// Whether an order that failed with this problem would fail the same way if it were run again.
     pub fn is_permanent(&self) -> bool {
-        [CRASH_LOOP, POD_CANNOT_START, MANIFESTS_REFUSED].contains(&self.code.as_str())
+        [
+            CRASH_LOOP,
+            POD_CANNOT_START,
+            MANIFESTS_REFUSED,
+            DNS_UNAVAILABLE,
+        ]
+        .contains(&self.code.as_str())
     }
 
     pub fn new(code: &str, what: impl Into<String>) -> Self {

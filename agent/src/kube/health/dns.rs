@@ -3,6 +3,7 @@
 use super::workload::{Workload, items};
 use crate::kube::api::{Api, cached, escaped};
 use crate::paths::Paths;
+use quorate_proto::problem::DNS_UNAVAILABLE;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::io::{self, ErrorKind};
@@ -35,7 +36,7 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
     let name = format!("kubernetes.default.svc.{}", cluster_domain(paths));
     let failed = |cause: String| {
         Problem::new(
-            "dns-unavailable",
+            DNS_UNAVAILABLE,
             format!("the cluster DNS does not resolve {name}"),
         )
         .because(cause)

@@ -248,8 +248,13 @@ pub async fn last_lines(api: &mut Api, pod: &Pod, failure: &Failure) -> Vec<Stri
     else {
         return Vec::new();
     };
+    log_lines(api, pod, container, *restarted).await
+}
+
+/// The last lines of a container's current or previous run. Empty if the log cannot be read.
+pub async fn log_lines(api: &mut Api, pod: &Pod, container: &str, previous: bool) -> Vec<String> {
     let path = format!(
-        "{}/log?container={container}&previous={restarted}&tailLines=100&limitBytes=262144",
+        "{}/log?container={container}&previous={previous}&tailLines=100&limitBytes=262144",
         pod.path()
     );
     let text = api.text(&path, LOG_TIMEOUT).await.unwrap_or_default();

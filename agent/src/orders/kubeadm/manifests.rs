@@ -8,7 +8,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::kube::api::{Api, cached};
 use crate::kube::health::dns::{self, Resolution};
 use crate::kube::health::findings::{lacks_network, no_network};
-use crate::kube::health::pod::State;
+use crate::kube::health::pod::{Pod, State};
 use crate::kube::health::quote;
 use crate::kube::health::workload::{self, Controller, Workload, items};
 use crate::kube::kubectl::kubectl;
@@ -26,6 +26,8 @@ const RETRY: Duration = Duration::from_secs(3);
 const OPERATOR_GRACE: Duration = Duration::from_secs(45);
 /// How long kube-proxy may take to route the DNS Service's address to a pod that already answers.
 const ROUTING_GRACE: Duration = Duration::from_secs(20);
+/// How long the cluster DNS may fail without a break while its pods run and nothing else is starting.
+const DNS_GRACE: Duration = Duration::from_secs(120);
 /// Errors of kubectl that another add-on cures by starting.
 const NOT_YET: [&str; 5] = [
     "no matches for kind",
@@ -79,6 +81,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         failures: Failures::default(),
         rolled_out: None,
         pod_answers: None,
+        dns_fails: None,
     };
     let mut deferred = apply(context, &files).await?;
     let seen = rollouts::look(&mut wait.api, &wait.workloads).await?;
@@ -208,6 +211,8 @@ struct Wait<'a> {
     rolled_out: Option<Instant>,
     /// Since when a DNS pod has answered at its own address only.
     pod_answers: Option<Instant>,
+    /// Since when every look has found DNS failing with nothing left to start.
+    dns_fails: Option<Instant>,
 }
 
 impl Wait<'_> {
@@ -218,6 +223,8 @@ impl Wait<'_> {
 
     /// What is still to be waited for. A permanent error ends the wait.
     async fn look(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
+        // A look that ends early, as with an overloaded API server, starts the grace period anew.
+        let dns_fails = self.dns_fails.take();
         let seen = rollouts::look(&mut self.api, &self.workloads).await?;
         let nodes = self
             .api
@@ -264,6 +271,13 @@ impl Wait<'_> {
             }
             Resolution::Failed(problem) => problem,
         };
+        if dns_has_started(&seen, items(&nodes)) {
+            let since = dns_fails.unwrap_or_else(Instant::now);
+            if since.elapsed() >= DNS_GRACE {
+                return Err(self.with_dns_log(&seen, problem).await);
+            }
+            self.dns_fails = Some(since);
+        }
         match lacks_network(items(&nodes)) {
             true => self.network().await,
             false => {
@@ -271,6 +285,21 @@ impl Wait<'_> {
                     .await
             }
         }
+    }
+
+    /// Adds the last lines of a CoreDNS pod that runs but is not ready. They say what it waits for.
+    async fn with_dns_log(&mut self, seen: &Seen, mut problem: Problem) -> Problem {
+        let pods = coredns_pods(seen).unwrap_or_default();
+        let unready = State::Running { ready: false };
+        if let Some(pod) = pods.iter().find(|it| it.state == unready) {
+            let mut lines = workload::log_lines(&mut self.api, pod, "coredns", false).await;
+            lines.push(format!(
+                "pod {} on {} runs but is not ready",
+                pod.name, pod.node
+            ));
+            problem.cause = quote(&lines);
+        }
+        problem
     }
 
     fn finish(&self, line: String) -> Option<Problem> {
@@ -334,6 +363,21 @@ impl Wait<'_> {
             false => Some(problem),
         })
     }
+}
+
+/// `None` if the cluster has no CoreDNS.
+fn coredns_pods(seen: &Seen) -> Option<&[Pod]> {
+    let (_, rollout) = seen.iter().find(|(it, _)| *it == Workload::coredns())?;
+    Some(&rollout.pods)
+}
+
+/// Whether CoreDNS runs, and neither a pod nor the network of a node is still being set up.
+fn dns_has_started(seen: &Seen, nodes: &[Value]) -> bool {
+    let runs = |pod: &Pod| matches!(pod.state, State::Ready | State::Running { .. });
+    let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
+    coredns_pods(seen).is_none_or(|it| it.iter().any(runs))
+        && pods.all(|it| it.state != State::Creating)
+        && !nodes.chunks(1).any(lacks_network)
 }
 
 /// Whether a pod runs in the host's network, as every pod network and its operator do, and is not one of kubeadm's.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::host::tool::Output;
 use crate::host::trial::{self, Programs};
-use crate::kube::health::samples::{crashing, put_workload, running};
+use crate::kube::health::samples::{crashing, put_workload, running, waiting};
 use crate::kube::testing::FakeApi;
 use crate::orders::install::testing::{Folder, context_under};
 use serde_json::json;
@@ -119,6 +119,49 @@ async fn the_order_succeeds_only_when_dns_resolves() {
         result.is_ok() && said.contains("resolves kubernetes.default"),
         "{said}"
     );
+}
+
+#[tokio::test]
+async fn dns_fails_for_good_once_nothing_has_been_starting_for_the_grace_period() {
+    let api = FakeApi::start().await;
+    let (context, _said) = context_under(api.paths.clone(), Folder::of(&[]));
+    dns::serve(&api, 2).await;
+    let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=coredns&previous=false&tailLines=100&limitBytes=262144";
+    api.put(log, json!("Still waiting on: kubernetes"));
+    let mut unready = running(60);
+    unready["ready"] = json!(false);
+    let creating = || waiting("ContainerCreating");
+    for (coredns, proxy, failing_for, cause) in [
+        (running(60), running(60), DNS_GRACE, Some("SERVFAIL")),
+        (unready, running(60), DNS_GRACE, Some("Still waiting on")),
+        (running(60), running(60), Duration::ZERO, None),
+        (creating(), running(60), DNS_GRACE, None),
+        (running(60), creating(), DNS_GRACE, None),
+    ] {
+        put_workload(&api, &Workload::coredns(), &[coredns]);
+        put_workload(&api, &Workload::kube_proxy(), &[proxy]);
+        let mut wait = Wait {
+            context: &context,
+            api: Api::new(&api.paths).unwrap(),
+            expected_nodes: 0,
+            addons: Vec::new(),
+            workloads: vec![Workload::kube_proxy(), Workload::coredns()],
+            failures: Failures::default(),
+            rolled_out: None,
+            pod_answers: None,
+            dns_fails: Instant::now().checked_sub(failing_for),
+        };
+        let result = wait.look(false).await;
+        if let Some(cause) = cause {
+            let problem = result.unwrap_err();
+            assert!(
+                problem.is_permanent() && problem.cause.contains(cause),
+                "{problem}"
+            );
+        } else {
+            assert!(result.unwrap().is_some());
+        }
+    }
 }
 
 #[tokio::test]
