@@ -5,9 +5,6 @@ use super::wants::{self, Needs};
 use crate::artifacts::compare_versions;
 use crate::spec::Spec;
 use crate::spec::images::full_name;
-use quorate_planner::facts::{Facts, Skill};
-use quorate_planner::intent::Intent;
-use quorate_planner::side;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::{is_image, tells_registries};
 use quorate_proto::v1::{ArtifactRef, NodeConfig};
@@ -29,21 +26,6 @@ pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
         true => String::new(),
         false => wants::digest(&digests).0,
     }
-}
-
-/// A warning about the nodes whose agents cannot replace images.
-pub fn too_old(facts: &Facts, intent: &Intent) -> Option<String> {
-    let old = intent.nodes.iter().filter(|node| {
-        facts.too_old(&node.name, Skill::Images).is_some()
-            && side::images::are_outdated(facts, node)
-    });
-    let names: Vec<&str> = old.map(|node| node.name.0.as_str()).collect();
-    (!names.is_empty()).then(|| {
-        format!(
-            "these nodes keep the images that they have until their quorate-agent is upgraded: {}",
-            names.join(", ")
-        )
-    })
 }
 
 pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec<String> {
@@ -321,5 +303,24 @@ mod tests {
             let (_, nothing_to_do) = apply(&engine, FILE.to_owned()).await.unwrap();
             assert!(nothing_to_do);
         }
+
+        // An agent that cannot replace images matters only once the archive changes. An import applies no other setting.
+        let set_old = |old| world.state().nodes.get_mut("n2").unwrap().old = old;
+        let pending = async |file: &str| {
+            let (operation, _) = apply(&engine, file.to_owned()).await.unwrap();
+            let ended = end(&engine, &operation).await;
+            let entries = ended.pending_settings.iter();
+            Vec::from_iter(
+                entries.map(|it| format!("{} on {}", it.settings.join(" "), it.nodes.join(" "))),
+            )
+        };
+        let file = format!("{FILE}install: {{hold: false}}\n");
+        let hold = "install.hold on n1 n2";
+        set_old(true);
+        assert_eq!(pending(&file).await, [hold]);
+        *archive.0.lock().unwrap() = "newer";
+        assert_eq!(pending(&file).await, [hold, "images on n2"]);
+        set_old(false);
+        assert_eq!(pending(&file).await, [hold]);
     }
 }

@@ -6,7 +6,7 @@
 use super::records::{ClusterRecord, OrderRecord};
 use crate::spec::Spec;
 use crate::spec::settings::{self, Settings};
-use quorate_planner::facts::Facts;
+use quorate_planner::facts::{Facts, Skill};
 use quorate_planner::intent::{Intent, NodeName};
 use quorate_planner::step::StepKind;
 use quorate_proto::v1::order::Action;
@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAMED: usize = 20;
 /// Nodes that the record of an operation lists: hundreds of these records are kept.
 const NODES_KEPT: usize = 100;
+const IMAGES: &str = "images";
 const KUBELET: &str = "KubeletConfiguration.";
 const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
 /// An upload installs an add-on that has been enabled, but never deletes one that has been disabled.
@@ -32,6 +33,8 @@ const ADDONS_DISABLED: [&str; 2] = [
 pub struct InEffect {
     install: Groups,
     kubeadm: Groups,
+    /// The image archives of nodes whose agents neither report nor replace them.
+    images: Groups,
     /// The documents from which the bootstrap or a later upload made the cluster's own objects, such as the kubelet's and kube-proxy's ConfigMaps.
     bootstrap: Option<Settings>,
     /// The documents changed before the bootstrap had made these objects.
@@ -75,8 +78,8 @@ impl Groups {
     }
 }
 
-/// What is in effect once `new` has replaced the file of `old`.
-pub fn after_apply(old: &ClusterRecord, new: &Spec, facts: &Facts) -> InEffect {
+/// What is in effect once `new` and the image archives with the digest `images` have replaced those of `old`.
+pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts) -> InEffect {
     let Some(founder) = &old.founder else {
         return InEffect::default();
     };
@@ -91,7 +94,11 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, facts: &Facts) -> InEffect {
         marks.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.founded));
     let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
     let differs = *bootstrap != new_documents;
+    let mut keeping_images = joined.clone();
+    keeping_images.retain(|node| keeps_images(&old.spec, facts, node));
+    let archives = |digest: &str| Settings::from([(IMAGES.to_owned(), digest.to_owned())]);
     InEffect {
+        images: (before.images).changed(&keeping_images, &archives(&old.images), &archives(images)),
         install: before.install.changed(
             &joined,
             &settings::of_install(&old.spec),
@@ -101,6 +108,15 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, facts: &Facts) -> InEffect {
         bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
         bootstrapping: bootstrapping && (differs || before.bootstrapping),
     }
+}
+
+/// Whether a node runs containers and its agent is too old to replace their images.
+fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
+    let too_old = facts.too_old(&NodeName(node.to_owned()), Skill::Images);
+    too_old.is_some()
+        && spec
+            .node(node)
+            .is_some_and(|it| it.config.member || it.config.worker)
 }
 
 /// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
@@ -124,8 +140,11 @@ pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -
     let mut after = record.in_effect.clone();
     if let Some(Action::Install(install)) = &done.order.action {
         let wanted = &intent.node(&NodeName(node.clone()))?.wants.install;
-        if install.digest == wanted.0 {
+        if install.digest == wanted.0 && !install.images_only {
             after.install.remove(node);
+        }
+        if install.images_digest == record.images {
+            after.images.remove(node);
         }
     } else if done.step == StepKind::UploadConfig {
         let uploaded = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
@@ -180,10 +199,11 @@ fn keeping(prefix: &str, old: &Settings, mut new: Settings) -> Settings {
 enum Remedy {
     ReplaceNodes,
     ClusterObjects,
+    UpgradeAgents,
 }
 
 /// The settings of the record's file that the cluster lacks, one entry for each set of nodes.
-pub fn of(record: &ClusterRecord) -> Vec<PendingSettings> {
+pub fn of(record: &ClusterRecord, facts: &Facts) -> Vec<PendingSettings> {
     let (spec, in_effect) = (&record.spec, &record.in_effect);
     let install = settings::of_install(spec);
     let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
@@ -200,6 +220,12 @@ pub fn of(record: &ClusterRecord) -> Vec<PendingSettings> {
                     lacking.entry(key).or_default().push(&node.config.name);
                 }
             }
+        }
+    }
+    for node in in_effect.images.0.iter().flat_map(|(_, nodes)| nodes) {
+        if keeps_images(spec, facts, node) {
+            let key = (Remedy::UpgradeAgents, IMAGES);
+            lacking.entry(key).or_default().push(node);
         }
     }
     let bootstrap = in_effect.bootstrap.as_ref().unwrap_or(&documents);
@@ -219,8 +245,8 @@ pub fn of(record: &ClusterRecord) -> Vec<PendingSettings> {
 }
 
 /// The same for the record of an operation.
-pub fn abridged(record: &ClusterRecord) -> Vec<PendingSettings> {
-    let mut pending = of(record);
+pub fn abridged(record: &ClusterRecord, facts: &Facts) -> Vec<PendingSettings> {
+    let mut pending = of(record, facts);
     for entry in &mut pending {
         entry.nodes.truncate(NODES_KEPT);
     }
@@ -263,6 +289,11 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
             "any node".to_owned(),
             "quorate updates kube-proxy and CoreDNS only before the next join or add-on, never deletes them, and creates bootstrap tokens \
              only at bootstrap. To change them now, edit them with kubectl",
+        ),
+        Remedy::UpgradeAgents => (
+            listed(nodes),
+            "The image archives have changed, and the agents of these nodes are too old to replace images. Upgrade quorate-agent on \
+             them, then apply the cluster file again",
         ),
     };
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();

@@ -61,8 +61,7 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
     } = &considered;
     let mut warnings = warnings(&record.spec, facts);
     warnings.extend_from_slice(&considered.warnings);
-    warnings.extend(images::too_old(facts, intent));
-    let pending_settings = pending_settings::of(record);
+    let pending_settings = pending_settings::of(record, facts);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
     let down = components::down(&components::lines(record, &shared.agents_of(record), *now));
     warnings.extend(down.iter().map(|it| format!("the cluster waits for {it}")));
@@ -165,7 +164,7 @@ pub fn consider(
     let facts = current_facts(shared, &record, &intent, now)?;
     refusals.extend(unreachable(&facts, &record.spec, &known_nodes));
     if let Some(old) = &existing {
-        record.in_effect = pending_settings::after_apply(old, &record.spec, &facts);
+        record.in_effect = pending_settings::after_apply(old, &record.spec, &record.images, &facts);
     }
     Ok(Ok(Considered {
         record,

@@ -220,7 +220,7 @@ impl ClusterLoop {
         record.operation = None;
         if operation.kind == super::apply::KIND && state == OperationState::Done {
             record.unproven = false;
-            operation.pending_settings = super::pending_settings::abridged(&record);
+            operation.pending_settings = super::pending_settings::abridged(&record, &view.facts);
         }
         let transaction = Transaction::new()
             .put(Key::operation(&operation.id), &operation)
