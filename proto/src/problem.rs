@@ -13,6 +13,8 @@ pub const MANIFESTS_REFUSED: &str = "manifests-refused";
 pub const DNS_UNAVAILABLE: &str = "dns-unavailable";
 /// The code for an order that was ended by `CancelOrder`.
 pub const ORDER_CANCELLED: &str = "order-cancelled";
+/// What the finding about DNS or kube-proxy says if the cluster does not have that component.
+pub const NOT_INSTALLED: &str = "not installed";
 
 impl Problem {
     /// Whether an order that failed with this problem would fail the same way if it were run again.

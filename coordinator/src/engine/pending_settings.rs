@@ -9,8 +9,9 @@ use crate::spec::settings::{self, Settings};
 use quorate_planner::facts::{Facts, Skill};
 use quorate_planner::intent::{Intent, NodeName};
 use quorate_planner::step::StepKind;
+use quorate_proto::problem::NOT_INSTALLED;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{NodeConfig, PendingSettings};
+use quorate_proto::v1::{CheckLine, NodeConfig, PendingSettings};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,10 +22,11 @@ const NODES_KEPT: usize = 100;
 const IMAGES: &str = "images";
 const KUBELET: &str = "KubeletConfiguration.";
 const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
-/// An upload installs an add-on that has been enabled, but never deletes one that has been disabled.
-const ADDONS_DISABLED: [&str; 2] = [
-    "ClusterConfiguration.dns.disabled",
-    "ClusterConfiguration.proxy.disabled",
+/// An upload installs an add-on that has been enabled, but never deletes one that has been disabled. Each setting comes with the name of
+/// the agents' finding about its add-on.
+const ADDONS_DISABLED: [(&str, &str); 2] = [
+    ("ClusterConfiguration.dns.disabled", "DNS"),
+    ("ClusterConfiguration.proxy.disabled", "KubeProxy"),
 ];
 
 /// The settings in effect where they differ from the file's. Empty until such a setting changes.
@@ -151,7 +153,7 @@ pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -
         let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
         let before = after.bootstrap.as_ref().unwrap_or(&current);
         let mut objects = keeping(BOOTSTRAP_TOKENS, before, uploaded);
-        for setting in ADDONS_DISABLED {
+        for (setting, _) in ADDONS_DISABLED {
             if settings::is_true(&objects, setting) {
                 objects = keeping(setting, before, objects);
             }
@@ -203,7 +205,7 @@ enum Remedy {
 }
 
 /// The settings of the record's file that the cluster lacks, one entry for each set of nodes.
-pub fn of(record: &ClusterRecord, facts: &Facts) -> Vec<PendingSettings> {
+pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Vec<PendingSettings> {
     let (spec, in_effect) = (&record.spec, &record.in_effect);
     let install = settings::of_install(spec);
     let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
@@ -230,7 +232,9 @@ pub fn of(record: &ClusterRecord, facts: &Facts) -> Vec<PendingSettings> {
     }
     let bootstrap = in_effect.bootstrap.as_ref().unwrap_or(&documents);
     for setting in settings::differences(bootstrap, &documents) {
-        if is_cluster_wide(setting) {
+        let done_by_hand =
+            settings::is_true(&documents, setting) && is_deleted(setting, components);
+        if is_cluster_wide(setting) && !done_by_hand {
             lacking.insert((Remedy::ClusterObjects, setting), Vec::new());
         }
     }
@@ -244,9 +248,25 @@ pub fn of(record: &ClusterRecord, facts: &Facts) -> Vec<PendingSettings> {
     entries.collect()
 }
 
+/// Whether this setting disables an add-on that the agents no longer find in the cluster.
+fn is_deleted(setting: &str, components: &[CheckLine]) -> bool {
+    let mut findings = components.iter().filter_map(|line| line.finding.as_ref());
+    findings.any(|finding| {
+        ADDONS_DISABLED.contains(&(setting, finding.name.as_str()))
+            && finding
+                .problem
+                .as_ref()
+                .is_some_and(|it| it.what == NOT_INSTALLED)
+    })
+}
+
 /// The same for the record of an operation.
-pub fn abridged(record: &ClusterRecord, facts: &Facts) -> Vec<PendingSettings> {
-    let mut pending = of(record, facts);
+pub fn abridged(
+    record: &ClusterRecord,
+    facts: &Facts,
+    components: &[CheckLine],
+) -> Vec<PendingSettings> {
+    let mut pending = of(record, facts, components);
     for entry in &mut pending {
         entry.nodes.truncate(NODES_KEPT);
     }
@@ -288,7 +308,7 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
         Remedy::ClusterObjects => (
             "any node".to_owned(),
             "quorate updates kube-proxy and CoreDNS only before the next join or add-on, never deletes them, and creates bootstrap tokens \
-             only at bootstrap. To change them now, edit them with kubectl",
+             only at bootstrap. To change them now, edit or delete them with kubectl",
         ),
         Remedy::UpgradeAgents => (
             listed(nodes),

@@ -61,9 +61,10 @@ pub fn plan(shared: &Shared, request: &PlanRequest) -> Result<PlanResponse, Prob
     } = &considered;
     let mut warnings = warnings(&record.spec, facts);
     warnings.extend_from_slice(&considered.warnings);
-    let pending_settings = pending_settings::of(record, facts);
+    let lines = components::lines(record, &shared.agents_of(record), *now);
+    let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
-    let down = components::down(&components::lines(record, &shared.agents_of(record), *now));
+    let down = components::down(&lines);
     warnings.extend(down.iter().map(|it| format!("the cluster waits for {it}")));
     warnings.extend(unfit::warnings(&*shared.artifacts, &record.spec, |node| {
         let name = &node.config.name;

@@ -220,7 +220,9 @@ impl ClusterLoop {
         record.operation = None;
         if operation.kind == super::apply::KIND && state == OperationState::Done {
             record.unproven = false;
-            operation.pending_settings = super::pending_settings::abridged(&record, &view.facts);
+            let lines = super::status::components::lines(&record, &view.agents, view.now);
+            operation.pending_settings =
+                super::pending_settings::abridged(&record, &view.facts, &lines);
         }
         let transaction = Transaction::new()
             .put(Key::operation(&operation.id), &operation)

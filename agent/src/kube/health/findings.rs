@@ -5,6 +5,7 @@ use super::pod::{Pod, State};
 use super::workload::{self, Controller, Rollout, Workload, explain, last_lines, read_pods};
 use crate::kube::api::Api;
 use crate::paths::Paths;
+use quorate_proto::problem::NOT_INSTALLED;
 use quorate_proto::v1::{Finding, Problem, Severity};
 
 /// A pod that is not ready this many seconds after its start counts as down.
@@ -22,7 +23,7 @@ pub async fn of_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>, Pr
     let proxy = judge(api, &Workload::kube_proxy()).await?;
     let mut findings = vec![
         finding("DNS", of_dns(api, paths).await?),
-        finding("KubeProxy", proxy.unwrap_or_else(|| ok("not installed"))),
+        finding("KubeProxy", proxy.unwrap_or_else(|| ok(NOT_INSTALLED))),
     ];
     if let Some(addons) = workload::recorded_addons(api).await? {
         findings.push(finding("Addons", of_addons(api, &addons).await?));
@@ -90,7 +91,7 @@ async fn of_dns(api: &mut Api, paths: &Paths) -> Result<Verdict, Problem> {
             (Severity::Fatal, without_network(api, problem).await?)
         }
         (Resolution::Failed(problem), None) => (Severity::Fatal, problem),
-        (Resolution::NotInstalled, _) => ok("not installed"),
+        (Resolution::NotInstalled, _) => ok(NOT_INSTALLED),
         (Resolution::Resolved(_) | Resolution::PodOnly(_), Some(verdict)) => verdict,
         (Resolution::PodOnly(problem), None) => (Severity::Warning, problem),
         (Resolution::Resolved(sentence), None) => ok(sentence),

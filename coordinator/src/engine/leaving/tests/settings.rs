@@ -112,6 +112,31 @@ async fn disabling_a_running_kube_proxy_stays_pending_after_an_upload() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
+    let (world, engine) = formed().await;
+    let config = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
+    applied(&engine, cluster_file(&THREE, config)).await;
+    for (name, seen, settled) in [
+        ("KubeProxy", "4 of 4 pods available", false),
+        ("DNS", "not installed", false),
+        ("KubeProxy", "not installed", true),
+    ] {
+        {
+            let mut state = world.state();
+            let report = state.nodes.get_mut("n1").and_then(|it| it.report.as_mut());
+            let report = Arc::make_mut(report.expect("a report"));
+            report.kube.as_mut().expect("a view").cluster_components = vec![Finding {
+                name: name.to_owned(),
+                severity: Severity::Ok as i32,
+                problem: Some(Problem::new("ok", seen)),
+            }];
+        }
+        let plan = plan(&engine, cluster_file(&THREE, config)).await;
+        assert_eq!(plan.nothing_to_do, settled, "{name}: {seen}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn documents_that_an_earlier_release_stored_only_warn() {
     const OLD: &str = "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
                        kubernetesVersion: v1.33.13, apiServer: {certSans: [a.example]}}";
