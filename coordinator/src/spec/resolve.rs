@@ -133,7 +133,7 @@ pub type KnownAddress<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// A file that can be carried out, and what else there is to say about it.
 pub struct Examined {
     pub spec: Spec,
-    /// Mistakes in the kubeadm documents that earlier releases accepted, so that a running cluster may have them.
+    /// Mistakes in the kubeadm documents or the subnets that earlier releases accepted, so that a running cluster may have them.
     pub mistakes: Vec<Problem>,
     pub warnings: Vec<String>,
     /// The kubeadm documents before they were normalized, which is how earlier releases stored them.

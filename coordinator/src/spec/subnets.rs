@@ -149,6 +149,17 @@ pub fn contains(outer: &str, inner: &str) -> bool {
     subnets.any(|it| it.0 == family && it.2 <= prefix && (it.1 ^ bits).leading_zeros() >= it.2)
 }
 
+/// Whether two lists of subnets have an address in common.
+pub fn overlap(one: &str, other: &str) -> bool {
+    one.split(',').any(|it| contains(other, it)) || other.split(',').any(|it| contains(one, it))
+}
+
+/// Whether one of the comma-separated subnets contains this IP address.
+pub fn has_address(subnets: &str, address: &str) -> bool {
+    let width = address.parse::<IpAddr>().map(|it| Family::of(it).width());
+    width.is_ok_and(|width| contains(subnets, &format!("{address}/{width}")))
+}
+
 fn families(text: &str) -> Option<Vec<Family>> {
     let subnets = subnets(text)?.into_iter();
     Some(subnets.map(|(family, _)| family).collect())

@@ -74,3 +74,38 @@ fn documents_can_be_written_as_yaml_of_the_file() {
     assert_eq!(settings(KUBELET), as_text);
     assert_eq!(settings(&format!("[{KUBELET}, {KUBELET}]")), as_text);
 }
+
+#[test]
+fn overlapping_subnets_are_refused_unless_their_check_is_ignored() {
+    for (plain, other, check, what) in [
+        (
+            "10.244.0.0/16",
+            "10.100.0.0/16",
+            "Subnets",
+            "overlaps the service subnet",
+        ),
+        (
+            "10.244.0.0/16",
+            "10.64.0.0/10",
+            "Subnets",
+            "overlaps the service subnet",
+        ),
+        (
+            "10.244.0.0/16",
+            "10.0.0.0/16",
+            "PodSubnet",
+            "the address of cp1",
+        ),
+        (
+            "10.0.0.1\n",
+            "10.96.0.7\n",
+            "ServiceSubnet",
+            "the address of cp1",
+        ),
+    ] {
+        let text = FILE.replace(plain, other);
+        let problems = resolve(&text, &BTreeMap::new(), &|_| None).expect_err(other);
+        assert!(problems[0].what.contains(what), "{problems:?}");
+        spec(&format!("{text}ignorePreflightErrors: [{check}]\n"));
+    }
+}

@@ -5,10 +5,10 @@ use super::{Resolver, SpecNode};
 use crate::spec::address;
 use crate::spec::file::{DistributionField, Kubernetes};
 use crate::spec::kubeadm::decided;
-use crate::spec::subnets::{Subnets, is_subnets};
+use crate::spec::subnets::{Subnets, has_address, is_subnets, overlap};
 use crate::spec::words::is_word;
 use quorate_proto::token::is_dns_name;
-use quorate_proto::v1::{ClusterConfig, Distribution, Endpoint};
+use quorate_proto::v1::{ClusterConfig, Distribution, Endpoint, Problem};
 use std::net::IpAddr;
 
 impl Resolver<'_> {
@@ -102,7 +102,44 @@ impl Resolver<'_> {
         if let Some((field, what)) = wrong.or_else(|| subnets.odd_size(documents)) {
             self.wrong(field, what);
         }
+        if kubeadm {
+            self.check_overlaps(&subnets, nodes);
+        }
         subnets
+    }
+
+    /// What preflight would refuse and the file alone shows. As there, `ignorePreflightErrors` can accept it.
+    fn check_overlaps(&mut self, subnets: &Subnets, nodes: &[SpecNode]) {
+        let Subnets { pods, services } = subnets;
+        let node_in = |subnet: &str| {
+            let configs = nodes.iter().map(|node| &node.config);
+            let mut configs = configs.filter(|node| node.member || node.worker);
+            let node = configs.find(|node| has_address(subnet, &node.address))?;
+            Some(format!(
+                "{subnet} contains {}, the address of {}",
+                node.address, node.name
+            ))
+        };
+        let both = overlap(pods, services)
+            .then(|| format!("{pods} overlaps the service subnet {services}"));
+        for (check, field, what) in [
+            ("Subnets", "podSubnet", both),
+            ("PodSubnet", "podSubnet", node_in(pods)),
+            ("ServiceSubnet", "serviceSubnet", node_in(services)),
+        ] {
+            let mut ignored = self.file.ignore_preflight_errors.iter();
+            if let Some(what) = what
+                && !ignored
+                    .any(|it| it.eq_ignore_ascii_case(check) || it.eq_ignore_ascii_case("all"))
+            {
+                let problem = Problem::new("file-invalid", what)
+                    .at(format!("cluster file, kubernetes.{field}"))
+                    .next(format!(
+                        "choose another subnet or address, or add {check} to ignorePreflightErrors"
+                    ));
+                self.findings.mistakes.push(problem);
+            }
+        }
     }
 
     fn check_kubernetes(&mut self, kubernetes: &Kubernetes) {
