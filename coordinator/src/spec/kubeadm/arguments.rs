@@ -1,4 +1,4 @@
-//! Command-line arguments that kubeadm accepts and that keep a component from running.
+//! Command-line arguments and kube-proxy modes that kubeadm accepts and that keep a component from running.
 
 use super::{API_SERVER, CONTROLLERS, Findings, KUBELET, SCHEDULER, argument_lists, dotted, text};
 use quorate_proto::kubeadm::documents::Kind;
@@ -10,6 +10,12 @@ const ANONYMOUS_PATHS: &str = "remove it, and limit anonymous requests to the pa
 
 /// `driver` is containerd's cgroup driver, if it is known.
 pub fn check(kind: Kind, document: &Value, driver: Option<&str>, findings: &mut Findings) {
+    let mode = &document["mode"];
+    if kind == Kind::KubeProxy && (mode == "userspace" || mode == "kernelspace") {
+        let what =
+            format!("is {mode}, which kube-proxy does not support on Linux: it would not start");
+        findings.mistake(kind, "mode", &what, "use iptables, ipvs or nftables");
+    }
     for list in argument_lists(kind) {
         let arguments = document.pointer(list).and_then(Value::as_array);
         for argument in arguments.into_iter().flatten() {
@@ -39,6 +45,20 @@ fn mistake(list: &str, name: &str, value: &str, driver: Option<&str>) -> Option<
                 .to_owned(),
             ANONYMOUS_PATHS.to_owned(),
         )),
+        (API_SERVER, "authorization-mode") => {
+            let has = |mode: &str| value.split(',').any(|it| it == mode);
+            let works = has("AlwaysAllow") || (has("Node") && has("RBAC"));
+            (!works).then(|| {
+                (
+                    format!("is {value:?}, but kubelets need the Node authorizer and the other components need RBAC"),
+                    "begin the value with Node,RBAC, because it replaces kubeadm's default".to_owned(),
+                )
+            })
+        }
+        (API_SERVER, "enable-bootstrap-token-auth") if is_false(value) => Some((
+            "cannot be false: workers authenticate with a bootstrap token when they join".to_owned(),
+            "remove it from the document".to_owned(),
+        )),
         (KUBELET, "node-labels") => {
             let keys = value.split(',').filter_map(|it| it.split('=').next());
             let refused: Vec<&str> = keys.map(str::trim).filter(|it| !may_set(it)).collect();
@@ -60,7 +80,7 @@ fn mistake(list: &str, name: &str, value: &str, driver: Option<&str>) -> Option<
         (KUBELET, "container-runtime" | "network-plugin" | "cni-bin-dir" | "cni-conf-dir")
         | (API_SERVER, "insecure-port" | "insecure-bind-address")
         | (CONTROLLERS, "pod-eviction-timeout" | "experimental-cluster-signing-duration")
-        | (CONTROLLERS | SCHEDULER, "port" | "address") => Some((
+        | (API_SERVER | CONTROLLERS | SCHEDULER, "port" | "address") => Some((
             "was removed before Kubernetes 1.31, and a component does not start with an unknown argument".to_owned(),
             "remove it from the document".to_owned(),
         )),
