@@ -7,10 +7,37 @@ use serde_json::{Value, json};
 const V1BETA3: &str = "kubeadm.k8s.io/v1beta3";
 /// kubeadm's default, which most v1beta3 files repeat.
 const CONTROL_PLANE_TIMEOUT: &str = "4m0s";
+/// Fields that quorate checks or sets, and whose zero value means to Kubernetes that they are not set. That is not true of every field:
+/// `healthzPort: 0` turns the endpoint off.
+const UNSET_IF_ZERO: [&str; 9] = [
+    "/dryRun",
+    "/certificateKey",
+    "/skipPhases",
+    "/discovery",
+    "/localAPIEndpoint/bindPort",
+    "/certificatesDir",
+    "/staticPodPath",
+    "/cgroupDriver",
+    "/port",
+];
+/// Directories that are compared with fixed paths.
+const DIRECTORIES: [&str; 2] = ["/certificatesDir", "/staticPodPath"];
 
 /// Returns the document and any further ones to which settings of it have moved.
 pub fn normalize(mut document: Value) -> Vec<Value> {
     drop_nulls(&mut document);
+    for pointer in UNSET_IF_ZERO {
+        if document.pointer(pointer).is_some_and(is_zero) {
+            take(&mut document, pointer);
+        }
+    }
+    for pointer in DIRECTORIES {
+        if let Some(Value::String(path)) = document.pointer_mut(pointer) {
+            while path.len() > 1 && path.ends_with('/') {
+                path.pop();
+            }
+        }
+    }
     let disabled = disable_skipped_addons(&mut document);
     let mut documents = to_v1beta4(document);
     documents.extend(disabled);
@@ -68,6 +95,17 @@ fn to_v1beta4(mut document: Value) -> Vec<Value> {
         init
     });
     [document].into_iter().chain(moved).collect()
+}
+
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(set) => !set,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_zero),
+    }
 }
 
 /// To kubeadm a null is a field that is not set. In a merge it would erase quorate's value, such as all of `apiServer`.

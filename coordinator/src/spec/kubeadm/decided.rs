@@ -166,7 +166,7 @@ impl Decided<'_> {
                 let path = path.strip_prefix("/var").unwrap_or(path);
                 CRI_SOCKET.strip_prefix("unix://") == Some(path)
             }
-            Fixed(value, _) => given == value,
+            Fixed(value, _) => given.trim_end_matches('/') == value,
         }
     }
 

@@ -304,3 +304,25 @@ fn the_version_stable_and_a_repeated_hostname_are_removed() {
     let arguments = &documents[0]["nodeRegistration"]["kubeletExtraArgs"];
     assert_eq!(arguments, &json!([]));
 }
+
+#[test]
+fn zero_values_and_trailing_slashes_change_nothing() {
+    use Kind::*;
+    #[rustfmt::skip]
+    let cases = [
+        (Init, "dryRun: false, certificateKey: '', localAPIEndpoint: {bindPort: 0}", "localAPIEndpoint: {}"),
+        (Join, "dryRun: false, skipPhases: [], discovery: {tlsBootstrapToken: ''}", "dryRun: null"),
+        (Cluster, "certificatesDir: ''", "certificatesDir: null"),
+        (Cluster, "certificatesDir: /etc/kubernetes/pki/", "certificatesDir: /etc/kubernetes/pki"),
+        (Kubelet, "cgroupDriver: '', port: 0, staticPodPath: '', readOnlyPort: 0", "readOnlyPort: 0"),
+        (Kubelet, "staticPodPath: /etc/kubernetes/manifests/", "staticPodPath: /etc/kubernetes/manifests"),
+    ];
+    for (kind, written, plain) in cases {
+        assert_eq!(
+            accepted(&document(kind, written)),
+            accepted(&document(kind, plain))
+        );
+    }
+    let off = examined("v1.33.4", &document(Kubelet, "healthzPort: 0"));
+    assert_eq!(off.expect("examined").mistakes.len(), 1);
+}
