@@ -19,7 +19,7 @@ pub fn one_or_list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
         type Value = Vec<T>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a word or a list of words")
+            f.write_str("one value or a list")
         }
 
         fn visit_str<E: Error>(self, text: &str) -> Result<Vec<T>, E> {
@@ -27,6 +27,14 @@ pub fn one_or_list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
             words
                 .map(|word| T::deserialize(word.into_deserializer()))
                 .collect()
+        }
+
+        fn visit_unit<E: Error>(self) -> Result<Vec<T>, E> {
+            Ok(Vec::new())
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Vec<T>, A::Error> {
+            T::deserialize(MapAccessDeserializer::new(map)).map(|one| vec![one])
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Vec<T>, A::Error> {
@@ -79,7 +87,7 @@ pub fn taints<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Taint>, D::Error
         }
     }
 
-    let taints = Vec::<Either>::deserialize(from)?.into_iter();
+    let taints = one_or_list::<D, Either>(from)?.into_iter();
     Ok(taints.map(|it| it.0).collect())
 }
 

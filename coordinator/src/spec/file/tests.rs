@@ -109,3 +109,17 @@ fn overlapping_subnets_are_refused_unless_their_check_is_ignored() {
         spec(&format!("{text}ignorePreflightErrors: [{check}]\n"));
     }
 }
+
+#[test]
+fn one_taint_needs_no_list() {
+    const BOTH: &str =
+        "[{key: a, value: '1', effect: NoSchedule}, {key: example.org/b, effect: NoExecute}]";
+    assert!(FILE.contains(BOTH));
+    let with = |taints: &str| spec(&FILE.replace(BOTH, taints));
+    assert_eq!(with("a=b:NoSchedule"), with("['a=b:NoSchedule']"));
+    assert_eq!(
+        with("{key: a, value: b, effect: NoSchedule}"),
+        with("['a=b:NoSchedule']")
+    );
+    assert_eq!(with(""), with("[]"));
+}
