@@ -29,12 +29,18 @@ pub fn warnings(manifests: &[Manifest], pod_subnet: &str) -> Vec<String> {
         for object in texts.filter_map(|text| serde_saphyr::from_str::<Value>(text).ok()) {
             let items = object["items"].as_array().into_iter().flatten();
             for object in items.chain([&object]) {
+                let harm = match object["data"]["net-conf.json"].is_string() {
+                    true => "pod networking will not work",
+                    false => {
+                        "pods may get addresses that kube-proxy treats as external and masquerades"
+                    }
+                };
                 let differing = differing(object, pod_subnet).into_iter();
                 warnings.extend(differing.map(|subnet| {
                     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
                     format!(
                         "the add-on {} ({} {}) uses the pod subnet {subnet}, but kubernetes.podSubnet is {pod_subnet}; make them the same, or \
-                         pod networking will not work",
+                         {harm}",
                         manifest.name,
                         text(&object["kind"]),
                         text(&object["metadata"]["name"]),
@@ -122,6 +128,7 @@ mod tests {
             for (warning, named) in found.iter().zip(named) {
                 let all = [named, pod_subnet, "cni.yaml"];
                 assert!(all.iter().all(|it| warning.contains(it)), "{warning}");
+                assert_eq!(warning.contains("will not work"), yaml.contains("flannel"));
             }
         }
     }
