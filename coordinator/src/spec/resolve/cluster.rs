@@ -72,7 +72,7 @@ impl Resolver<'_> {
 
     /// A wrong subnet or DNS domain that came from a ClusterConfiguration is reported there.
     fn place_networking_problems(&mut self, documents: &[Document]) {
-        for problem in &mut self.problems {
+        for problem in self.problems.iter_mut().chain(&mut self.findings.mistakes) {
             let Some(field) = problem.r#where.strip_prefix("cluster file, kubernetes.") else {
                 continue;
             };

@@ -154,6 +154,7 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
         (Cluster, "encryptionAlgorithm: RSA2048", "encryptionAlgorithm", "did you mean RSA-2048?"),
         (Cluster, "networking: {podSubnet: 10.244.0.0}", "networking.podSubnet", "is no subnet"),
         (Cluster, "networking: {podSubnet: 10.244.0.0/25}", "networking.podSubnet", "/8 to /24"),
+        (Cluster, "networking: {podSubnet: 10.100.0.0/16}", "networking.podSubnet", "overlaps the service subnet"),
     ];
     for (kind, fields, field, hint) in cases {
         let found = examined("v1.33.4", &document(kind, fields));
