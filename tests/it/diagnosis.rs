@@ -25,7 +25,7 @@ pub fn check(fleet: &Fleet) -> Result<String> {
     Ok(fleet.quorate_output(&["check"], SOON)?.stdout)
 }
 
-fn cluster_configuration(fields: &str) -> String {
+pub fn cluster_configuration(fields: &str) -> String {
     format!("apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n{fields}")
 }
 

@@ -91,7 +91,7 @@ pub fn file(fleet: &Fleet) -> Result<String> {
     file_with(fleet, V1BETA3)
 }
 
-fn sh(host: &Host, script: &str) -> Result<String> {
+pub fn sh(host: &Host, script: &str) -> Result<String> {
     host.ok(["sh", "-ec", script])
 }
 

@@ -192,7 +192,8 @@ fn iptables() -> Result<PathBuf> {
     )
 }
 
-fn busybox() -> Result<PathBuf> {
+/// The files of the image [`BUSYBOX`].
+pub fn busybox() -> Result<PathBuf> {
     layer(&["busybox-static"], |root| {
         let list = machine::finish(Command::new(root.join("bin/busybox")).arg("--list"), &[])?;
         for applet in list.lines().filter(|it| *it != "busybox") {

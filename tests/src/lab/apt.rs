@@ -14,6 +14,8 @@ const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// A Debian release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Debian {
+    /// Debian 11, for older versions of single programs.
+    Bullseye,
     /// Debian 12.
     Bookworm,
     /// Debian 13.
@@ -25,6 +27,7 @@ pub enum Debian {
 impl Debian {
     pub(super) fn codename(self) -> &'static str {
         match self {
+            Debian::Bullseye => "bullseye",
             Debian::Bookworm => "bookworm",
             Debian::Trixie => "trixie",
             Debian::Forky => "forky",

@@ -1,6 +1,6 @@
 //! A coordinator and enrolled nodes.
 
-use super::packages::packages;
+use super::packages::{Packages, packages};
 use crate::lab::{Host, Lab, Output, eventually, patience};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -17,6 +17,7 @@ pub struct Fleet {
     pub lab: Lab,
     pub coordinator: Host,
     pub nodes: Vec<Host>,
+    packages: Packages,
     /// Join tokens that were used.
     tokens: Mutex<Vec<String>>,
 }
@@ -29,6 +30,15 @@ impl Fleet {
 
     /// The same; agents are told from the start that the coordinator may be under that node's name too.
     pub fn also_at(lab: Lab, nodes: &[&str], second: Option<&str>) -> Result<Self> {
+        Self::start(lab, nodes, second, packages()?.clone())
+    }
+
+    /// The same as [`Fleet::new`], with the packages of another release.
+    pub fn of_release(lab: Lab, nodes: &[&str], packages: Packages) -> Result<Self> {
+        Self::start(lab, nodes, None, packages)
+    }
+
+    fn start(lab: Lab, nodes: &[&str], second: Option<&str>, packages: Packages) -> Result<Self> {
         let names: Vec<&str> = std::iter::once(COORDINATOR)
             .chain(nodes.iter().copied())
             .collect();
@@ -38,6 +48,7 @@ impl Fleet {
             lab,
             coordinator,
             nodes: hosts,
+            packages,
             tokens: Mutex::default(),
         };
         fleet.start_coordinator(second)?;
@@ -46,7 +57,8 @@ impl Fleet {
     }
 
     fn start_coordinator(&self, second: Option<&str>) -> Result<()> {
-        self.coordinator.install_debs(&[&packages()?.coordinator])?;
+        self.coordinator
+            .install_debs(&[&self.packages.coordinator])?;
         let mut at = vec![format!("{}:{PORT}", self.coordinator.ip())];
         if let Some(second) = second {
             at.push(format!("{second}:{PORT}"));
@@ -88,7 +100,7 @@ impl Fleet {
 
     /// As a user would: the printed line, pasted on the node.
     fn enroll(&self, host: &Host) -> Result<()> {
-        host.install_debs(&[&packages()?.agent])?;
+        host.install_debs(&[&self.packages.agent])?;
         let token = self.new_token(host)?;
         host.ok(["quorate-agent", "enroll", &token])?;
         Ok(())

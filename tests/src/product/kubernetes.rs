@@ -24,7 +24,7 @@ const LAB_CONFIG: &str = r"
 ";
 
 /// A user's own wishes for the control plane, merged into quorate's document of the same kind.
-const USERS_CONFIG: &str = r"    ---
+pub const USERS_CONFIG: &str = r"    ---
     apiVersion: kubeadm.k8s.io/v1beta4
     kind: ClusterConfiguration
     apiServer:

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
+#[derive(Clone)]
 pub struct Packages {
     pub agent: PathBuf,
     pub coordinator: PathBuf,
@@ -45,7 +46,8 @@ fn build() -> Result<Packages> {
     find(&out)
 }
 
-fn find(folder: &Path) -> Result<Packages> {
+/// The two packages in a folder.
+pub fn find(folder: &Path) -> Result<Packages> {
     let one = |prefix: &str| {
         let mut found: Vec<PathBuf> = std::fs::read_dir(folder)
             .with_context(|| format!("cannot read {}", folder.display()))?
