@@ -219,7 +219,11 @@ impl Standstill {
         if intent.balancing != Balancing::Managed || !patient {
             return;
         }
-        let balancers = intent.nodes.iter().filter(|it| it.balancer);
+        // A machine that has been reinstalled has nothing to start. Only the next apply makes it a load balancer again.
+        let balancers = intent
+            .nodes
+            .iter()
+            .filter(|it| it.balancer && !facts.is_clean(&it.name));
         let mut here = balancers.filter(|it| facts.node(&it.name).connected);
         let leads = |node: &NodeIntent| {
             let known = facts.node(&node.name).balancer.known();

@@ -45,7 +45,17 @@ impl Wish {
                     soak_seconds: SOAK_SECONDS,
                     ..RotateEndpointRequest::default()
                 };
-                engine.rotate_endpoint(WHO, request).await?
+                match engine.rotate_endpoint(WHO, request).await {
+                    // The load balancer has been reinstalled, and the refusal says to apply the file again.
+                    Err(problem) if problem.code == "refused-load-balancer" => {
+                        let answer = apply(engine, file(world.named_voters(), true)).await?;
+                        return match answer.nothing_to_do {
+                            true => Err(problem),
+                            false => Ok(Asked::Part(answer.operation)),
+                        };
+                    }
+                    answer => answer?,
+                }
             }
             Wish::Power { on } => {
                 let request = PowerRequest {
@@ -194,6 +204,13 @@ async fn take_out(engine: &Engine, world: &World, gone: &[usize]) -> Result<Aske
 }
 
 impl World {
+    /// Members that were added by hand never start, and so have no name.
+    fn named_voters(&self) -> usize {
+        let state = self.lock();
+        let voters = state.clusters.iter().flat_map(|it| it.voters());
+        voters.filter(|it| !it.name.is_empty()).count()
+    }
+
     /// Whether etcd knows none of these any more.
     fn are_out(&self, nodes: &[usize]) -> bool {
         let state = self.lock();

@@ -197,3 +197,12 @@ fn a_start_waits_until_every_load_balancer_leads_on() {
     node(&mut facts, "n5").balancer = first;
     assert_eq!(waits(&facts), "complete");
 }
+
+#[test]
+fn a_start_does_not_wait_for_a_reinstalled_load_balancer() {
+    let (mut facts, mut wish) = running();
+    wish.nodes[4].worker = false;
+    wish.nodes[4].balancer = true;
+    node(&mut facts, "n5").marks = Observed::Known(Default::default());
+    assert_eq!(done(&facts, &wish, Wanted::Running, NOW), "complete");
+}
