@@ -15,6 +15,8 @@ pub const DNS_UNAVAILABLE: &str = "dns-unavailable";
 pub const ORDER_CANCELLED: &str = "order-cancelled";
 /// What the finding about DNS or kube-proxy says if the cluster does not have that component.
 pub const NOT_INSTALLED: &str = "not installed";
+/// How a line of an order's progress begins if the user is to see it without `--verbose`.
+pub const WARNING: &str = "warning: ";
 
 impl Problem {
     /// Whether an order that failed with this problem would fail the same way if it were run again.

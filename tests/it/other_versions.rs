@@ -19,7 +19,7 @@ fn fails_with(fleet: &Fleet, text: &str, words: &str) -> Result<()> {
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn etcd_3_3_is_refused() -> Result<()> {
+fn etcd_3_3_is_refused_until_it_is_replaced() -> Result<()> {
     let fleet = Fleet::new(Lab::open_beside()?, &["n1"])?;
     let packages = ["etcd-server=3.3.*", "etcd-client=3.3.*"];
     fleet.add_artifacts(&apt::alone(&[Debian::Bullseye], &packages)?)?;
@@ -27,7 +27,9 @@ fn etcd_3_3_is_refused() -> Result<()> {
     let text = file::etcd("prod", &hosts(&fleet, &["n1"])?, None);
     fails_with(&fleet, &text, "quorate needs 3.4 or later")?;
     ensure!(fleet.node("n1")?.pid_of("etcd")?.is_none(), "etcd runs");
-    Ok(())
+
+    fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
+    fleet.apply(&text, FORM).map(drop)
 }
 
 #[test]

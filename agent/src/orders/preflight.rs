@@ -26,6 +26,7 @@ use crate::marks;
 use crate::orders::install::containerd_host;
 use crate::orders::install::documents::Documents;
 use disk::Holds;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Finding, Preflight, Severity, TryPorts};
 use role::Role;
 use std::path::PathBuf;
@@ -108,20 +109,12 @@ async fn check_latency(context: &Context, role: Role, documents: &Documents) -> 
 
 fn say(context: &Context, findings: &[Finding]) {
     for finding in findings {
-        let word = match finding.severity() {
-            Severity::Fatal => "fatal",
-            Severity::Warning => "warning",
-            Severity::Ignored => "ignored",
+        let (name, problem) = (&finding.name, finding.problem.clone().unwrap_or_default());
+        context.say(match finding.severity() {
+            Severity::Fatal => format!("fatal: {name}: {}", problem.what),
+            Severity::Warning => format!("{WARNING}{name}: {problem}"),
+            Severity::Ignored => format!("ignored: {name}: {}", problem.what),
             Severity::Ok | Severity::Unspecified => continue,
-        };
-        let what = finding
-            .problem
-            .as_ref()
-            .map(|problem| problem.what.as_str());
-        context.say(format!(
-            "{word}: {}: {}",
-            finding.name,
-            what.unwrap_or_default()
-        ));
+        });
     }
 }

@@ -13,7 +13,7 @@ use crate::kube::health::quote;
 use crate::kube::health::workload::{self, Controller, Workload, items};
 use crate::kube::kubectl::kubectl;
 use crate::marks;
-use quorate_proto::problem::MANIFESTS_REFUSED;
+use quorate_proto::problem::{MANIFESTS_REFUSED, WARNING};
 use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
 use rollouts::{Failures, Seen};
 use serde_json::Value;
@@ -266,7 +266,7 @@ impl Wait<'_> {
                 return Ok(match since.elapsed() < ROUTING_GRACE {
                     true => Some(problem),
                     // Some replacements of kube-proxy route Service addresses for pods only.
-                    false => self.finish(format!("warning: from this node, {problem}")),
+                    false => self.finish(format!("{WARNING}from this node, {problem}")),
                 });
             }
             Resolution::Failed(problem) => problem,
@@ -331,7 +331,7 @@ impl Wait<'_> {
                     .because("the add-ons have not configured a CNI plugin on any node")
                     .next("kubectl get pods --all-namespaces"),
             ),
-            false => self.finish(format!("warning: {}", no_network())),
+            false => self.finish(format!("{WARNING}{}", no_network())),
         })
     }
 
@@ -358,7 +358,7 @@ impl Wait<'_> {
             unscheduled && !nodes_missing && !nodes.is_empty() && nodes.iter().all(repels_coredns);
         Ok(match no_node {
             true => self.finish(format!(
-                "warning: every node has a taint that CoreDNS does not tolerate: {problem}"
+                "{WARNING}every node has a taint that CoreDNS does not tolerate: {problem}"
             )),
             false => Some(problem),
         })

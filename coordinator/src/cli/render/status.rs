@@ -140,10 +140,11 @@ fn tolerance(etcd: &EtcdStatus) -> String {
     match (etcd.known, u32::try_from(etcd.failure_tolerance)) {
         (false, _) => "failure tolerance unknown".to_owned(),
         (true, Ok(number)) => format!("tolerates {}", failures(number)),
+        // The members were listed by a quorum a moment ago, so the others may only be slow to report.
         (true, Err(_)) => {
             let missing = etcd.failure_tolerance.unsigned_abs();
             format!(
-                "quorum lost: {missing} more healthy {} needed",
+                "quorum not confirmed: {missing} more healthy {} needed",
                 if missing == 1 { "voter" } else { "voters" }
             )
         }

@@ -229,8 +229,16 @@ fn tolerance_is_said_in_words() {
         (true, 0, "tolerates no failure"),
         (true, 1, "tolerates 1 failure"),
         (true, 2, "tolerates 2 failures"),
-        (true, -1, "quorum lost: 1 more healthy voter needed"),
-        (true, -2, "quorum lost: 2 more healthy voters needed"),
+        (
+            true,
+            -1,
+            "quorum not confirmed: 1 more healthy voter needed",
+        ),
+        (
+            true,
+            -2,
+            "quorum not confirmed: 2 more healthy voters needed",
+        ),
     ] {
         let mut status = samples::status();
         let etcd = status.clusters[0].etcd.as_mut().unwrap();

@@ -1,6 +1,6 @@
 //! Showing events: rows that redraw themselves on a terminal, one line a change elsewhere, or JSON.
 
-use super::changes::Changes;
+use super::changes::{Changes, without_numbers};
 use super::lines::Lines;
 use super::many::Plain;
 use super::rows::{Row, State, rows};
@@ -12,17 +12,32 @@ use crate::cli::text::units::rfc3339;
 use crate::cli::text::{clean, flat, json};
 use crate::clock;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{OperationEvent, Problem};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Redraws of the spinners.
 const TICK: Duration = Duration::from_millis(120);
+/// Different warnings that are shown without `--verbose`.
+const WARNINGS: usize = 20;
 
 pub struct View<'a> {
     console: &'a Console,
     changes: Changes,
     form: Form,
     events: u64,
+    warnings: Warnings,
+}
+
+/// The agents' warnings that have been shown. Machines are often alike, so each is shown for its first node only.
+#[derive(Default)]
+struct Warnings(BTreeSet<String>);
+
+impl Warnings {
+    fn is_new(&mut self, line: &str) -> bool {
+        line.starts_with(WARNING) && self.0.len() < WARNINGS && self.0.insert(without_numbers(line))
+    }
 }
 
 enum Form {
@@ -56,6 +71,7 @@ impl<'a> View<'a> {
             changes: Changes::default(),
             form,
             events: 0,
+            warnings: Warnings::default(),
         }
     }
 
@@ -68,9 +84,13 @@ impl<'a> View<'a> {
         self.events += 1;
         let now = clock::unix_ms();
         let changed = self.changes.take(event, now);
+        let shows_line = match self.console.verbose {
+            true => !event.line.is_empty(),
+            false => self.warnings.is_new(&event.line),
+        };
         match &mut self.form {
             Form::Live(live) => {
-                if self.console.verbose && !event.line.is_empty() {
+                if shows_line {
                     live.say(&log_line(event));
                 }
                 live.head(event);
@@ -86,7 +106,7 @@ impl<'a> View<'a> {
                 for line in lines {
                     self.console.note(format!("{}  {line}", rfc3339(now)));
                 }
-                if self.console.verbose && !event.line.is_empty() {
+                if shows_line {
                     self.console
                         .note(format!("{}  {}", rfc3339(now), log_line(event)));
                 }
@@ -214,6 +234,19 @@ mod tests {
         for state in [State::Failed, State::Working, State::Waiting, State::Ready] {
             assert!(ProgressStyle::with_template(template(state)).is_ok());
         }
+    }
+
+    #[test]
+    fn each_warning_is_shown_once() {
+        let mut warnings = Warnings::default();
+        let lines = [
+            "fetching 2 artifacts",
+            "warning: Mem: 1800 MiB are few",
+            "warning: Mem: 1790 MiB are few",
+            "warning: Resolver: no name server",
+        ];
+        let shown = lines.map(|line| warnings.is_new(line));
+        assert_eq!(shown, [false, true, false, true]);
     }
 
     #[test]
