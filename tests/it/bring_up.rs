@@ -17,7 +17,7 @@ use std::time::Instant;
 
 const EXPORTED: &str = "/root/exported.db";
 const POLICY_FILE: &str = "/etc/kubernetes/audit/policy.yaml";
-const POLICY: &str = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}";
+const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: None}]\n";
 /// The API server needs a file of the host, and etcd's database is small enough to fill.
 const SETTINGS: &str = "\
 apiServer:
@@ -119,7 +119,11 @@ fn system_workloads(fleet: &Fleet) -> Result<String> {
 }
 
 fn form_without_addons(fleet: &Fleet) -> Result<()> {
-    fleet.apply(&file(fleet, &["n1"], &[], WITHOUT_ADDONS)?, FORM)?;
+    let said = fleet
+        .apply(&file(fleet, &["n1"], &[], WITHOUT_ADDONS)?, FORM)?
+        .stderr;
+    let plan = said.split("Quorum").next().unwrap_or_default();
+    ensure!(plan.contains("add-ons"), "the plan ends early: {said}");
     let workloads = system_workloads(fleet)?;
     ensure!(workloads == "daemonset.apps/lab-cni\n", "{workloads}");
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)

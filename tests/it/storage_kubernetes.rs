@@ -3,6 +3,7 @@
 
 use crate::kubernetes::{FORM, all_ready, fleet};
 use anyhow::{Context, Result, ensure};
+use quorate_tests::kit::BUSYBOX;
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::Duration;
@@ -13,8 +14,7 @@ const SOON: Duration = Duration::from_secs(90);
 const FOLDER: &str = "/opt/lab-ceph";
 const STORAGE: &str = "storage: {check: {rook-ceph: {}}}\n";
 
-/// The host's own shell and libraries, as the image has none.
-fn toolbox(image: &str) -> String {
+fn toolbox() -> String {
     format!(
         r"apiVersion: v1
 kind: Namespace
@@ -32,16 +32,11 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: tools
-          image: '{image}'
+          image: {BUSYBOX}
+          command: [sleep, '9999']
           volumeMounts:
-            - {{name: bin, mountPath: /bin, readOnly: true}}
-            - {{name: lib, mountPath: /lib, readOnly: true}}
-            - {{name: lib64, mountPath: /lib64, readOnly: true}}
             - {{name: ceph, mountPath: /usr/local/bin}}
       volumes:
-        - {{name: bin, hostPath: {{path: /usr/bin}}}}
-        - {{name: lib, hostPath: {{path: /usr/lib}}}}
-        - {{name: lib64, hostPath: {{path: /usr/lib64}}}}
         - {{name: ceph, hostPath: {{path: {FOLDER}}}}}
 "
     )
@@ -109,7 +104,7 @@ fn a_worker_stays_until_ceph_can_do_without_it() -> Result<()> {
     // Nobody answers: there is no toolbox.
     let begun = fleet.quorate(&["node", "remove", "w2", "--yes", "--no-wait"])?;
     held(&fleet, &["storage does not say", "rook-ceph"])?;
-    let text = toolbox(&kubernetes::sandbox_image()?);
+    let text = toolbox();
     n1.write("/root/toolbox.yaml", text, 0o644)?;
     kubernetes::kubectl(n1, &["apply", "-f", "/root/toolbox.yaml"])?;
     held(

@@ -140,7 +140,8 @@ impl Tail {
 /// Control characters would break lines and terminals.
 fn one_line(text: &str) -> String {
     let mut line = String::new();
-    for character in text.trim_end().chars() {
+    // The cause and the next step of a problem are on indented lines.
+    for character in text.trim_end().replace("\n  ", "; ").chars() {
         if line.len() + character.len_utf8() > MAX_LINE {
             break;
         }

@@ -63,7 +63,9 @@ pub async fn start(
     })?;
     worker.world.refresh();
     let effect = worker.machine(|m| format!("{:?}", m.data))?;
-    if let Some(data) = worker.machine(|m| m.data)? {
+    // etcd takes its id from the member list. An order that is run again after its learner was replaced starts the new one.
+    let is_named = |data: &Data| new || start == Start::Join(data.member);
+    if let Some(data) = worker.machine(|m| m.data)?.filter(is_named) {
         started(worker, order, data, effect);
     }
     loop {

@@ -173,7 +173,10 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
         SideStep::Finish { node } => {
             // The bootstrap node creates the ConfigMaps.
             facts.config_changed &= facts.formed || facts.founder.as_ref() != Some(node);
-            edit(facts, node, |_, marks| marks.finished = true);
+            edit(facts, node, |known, marks| {
+                marks.finished = true;
+                known.api_ready = Observed::Known(true);
+            });
         }
         SideStep::UploadConfig { .. } => facts.config_changed = false,
         SideStep::JoinWorker { node, .. } => edit(facts, node, |_, marks| marks.worker = true),
