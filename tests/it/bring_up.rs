@@ -34,7 +34,10 @@ nodeRegistration: {kubeletExtraArgs: [{name: no-such-flag, value: '1'}]}
 ";
 /// A custom resource that comes before its definition.
 const POOL: &str = "\
-{apiVersion: lab.example/v1, kind: Pool, metadata: {name: pods}, size: 1}
+apiVersion: lab.example/v1
+kind: Pool
+metadata: {name: pods}
+size: 1
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -84,7 +87,7 @@ fn fails_with(fleet: &Fleet, text: &str, words: &[&str]) -> Result<()> {
     let start = Instant::now();
     let output = fleet.try_apply(text, FORM)?;
     let said = format!("{}{}", output.stdout, output.stderr);
-    println!("failed after {:.0?}: {}", start.elapsed(), output.stderr);
+    println!("×{}", said.rsplit('×').next().unwrap_or_default());
     let explained = words.iter().all(|it| said.contains(it));
     ensure!(output.status == 1 && explained, "no {words:?} in: {said}");
     ensure!(start.elapsed() < 3 * SOON, "it failed too late");

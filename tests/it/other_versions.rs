@@ -11,7 +11,6 @@ use std::path::PathBuf;
 
 fn fails_with(fleet: &Fleet, text: &str, words: &str) -> Result<()> {
     let output = fleet.try_apply(text, FORM)?;
-    println!("{}", output.stderr);
     let explained = output.status == 1 && output.stderr.contains(words);
     ensure!(explained, "no {words:?} in: {output:?}");
     Ok(())

@@ -25,6 +25,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::marks;
 use crate::orders::install::containerd_host;
 use crate::orders::install::documents::Documents;
+use crate::orders::install::kernel::is_ignored;
 use disk::Holds;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Finding, Preflight, Severity, TryPorts};
@@ -39,7 +40,7 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
     findings.extend(check_all(context, action).await?);
     findings.extend(action.told.iter().cloned());
     finding::ignore(&mut findings, &cluster.ignore_preflight_errors);
-    say(context, &findings);
+    say(context, &findings, &cluster.ignore_preflight_errors);
     if !finding::any_fatal(&findings) {
         marks::update(&context.paths, |marks| {
             marks.preflight = action.digest.clone();
@@ -107,13 +108,15 @@ async fn check_latency(context: &Context, role: Role, documents: &Documents) -> 
     Some(disk::check_latency(disk::existing(folder)).await)
 }
 
-fn say(context: &Context, findings: &[Finding]) {
+fn say(context: &Context, findings: &[Finding], ignored: &[String]) {
     for finding in findings {
         let (name, problem) = (&finding.name, finding.problem.clone().unwrap_or_default());
         context.say(match finding.severity() {
             Severity::Fatal => format!("fatal: {name}: {}", problem.what),
-            Severity::Warning => format!("{WARNING}{name}: {problem}"),
-            Severity::Ignored => format!("ignored: {name}: {}", problem.what),
+            Severity::Warning if !is_ignored(ignored, name) => {
+                format!("{WARNING}{name}: {problem}")
+            }
+            Severity::Warning | Severity::Ignored => format!("ignored: {name}: {}", problem.what),
             Severity::Ok | Severity::Unspecified => continue,
         });
     }

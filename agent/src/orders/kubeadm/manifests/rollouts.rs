@@ -30,11 +30,11 @@ pub async fn look(api: &mut Api, workloads: &[Workload]) -> Result<Seen, Problem
     Ok(seen)
 }
 
-/// Deletes pods that crash or lack their image, so that their controllers replace them at once. The kubelet would otherwise wait up to
-/// five minutes before it tries a corrected image or configuration.
+/// Deletes failing pods, so that their controllers replace them at once. The kubelet would otherwise wait up to five minutes before it
+/// tries a corrected image, and a StatefulSet or an `OnDelete` DaemonSet would never give such a pod its corrected template.
 pub async fn replace_failing(api: &mut Api, seen: &Seen) -> Result<(), Problem> {
     for pod in seen.iter().flat_map(|(_, rollout)| &rollout.pods) {
-        if pod.failure().is_some_and(|it| it.kind.is_definite()) {
+        if pod.failure().is_some() {
             api.delete(&pod.path()).await?;
         }
     }
@@ -195,6 +195,26 @@ mod tests {
         let pull = || waiting("ImagePullBackOff");
         assert!(!persists(&[(0, pull(), false), (20, pull(), false)]));
         assert!(persists(&[(0, pull(), false), (30, pull(), false)]));
+    }
+
+    #[tokio::test]
+    async fn only_failing_pods_are_replaced() {
+        let (fake, workloads) = (FakeApi::start().await, [Workload::coredns()]);
+        let containers = [
+            crashing(3),
+            waiting("CreateContainerConfigError"),
+            running(60),
+        ];
+        put_workload(&fake, &workloads[0], &containers);
+        let mut api = Api::new(&fake.paths).unwrap();
+        let seen = look(&mut api, &workloads).await.unwrap();
+        let paths: Vec<String> = seen[0].1.pods.iter().map(Pod::path).collect();
+        for path in &paths {
+            fake.put(path, serde_json::json!({"metadata": {}}));
+        }
+        replace_failing(&mut api, &seen).await.unwrap();
+        let kept = paths.iter().map(|path| fake.all().contains_key(path));
+        assert_eq!(kept.collect::<Vec<_>>(), [false, false, true]);
     }
 
     #[tokio::test]
