@@ -24,6 +24,9 @@ fn running() -> (Facts, Intent) {
         let node = node.or_insert_with(fresh_node);
         node.node_ready = Observed::Known(true);
         node.balancer = Observed::Known(BalancerFacts::default());
+        if let Observed::Known(marks) = &mut node.marks {
+            marks.claimed = true;
+        }
     }
     node(&mut facts, "n4").balancer = Observed::Known(BalancerFacts {
         running: true,
