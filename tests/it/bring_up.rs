@@ -231,7 +231,7 @@ fn form_again(fleet: &Fleet) -> Result<()> {
     let routes = w1.ok(["ip", "route"])?;
     ensure!(!routes.contains("10.244.200."), "{routes}");
     fleet.apply(&file(fleet, &["n1"], &["w1"], "")?, FORM)?;
-    w1.shut_down()?;
+    w1.power_cut()?;
     w1.boot()?;
     eventually(SOON, "the kubelet", || w1.pid_of("kubelet"))?;
     all_ready(fleet, &["n1", "w1"])

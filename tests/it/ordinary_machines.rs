@@ -201,7 +201,7 @@ fn image_is_replaced(fleet: &Fleet) -> Result<()> {
 
 fn settings_hold_after_a_reboot(fleet: &Fleet) -> Result<()> {
     let w1 = fleet.node("w1")?;
-    w1.shut_down()?;
+    w1.power_cut()?;
     w1.boot()?;
     fleet.wait_connected("w1")?;
     eventually(SOON, "the kubelet", || w1.pid_of("kubelet"))?;

@@ -87,6 +87,10 @@ async fn everything(
         &mut fetches,
     )
     .await?;
+    // If this step succeeded, a newer package would never be installed.
+    if cluster.distribution() == Distribution::Etcd && context.node()?.member {
+        crate::etcd::version::require_installed().await?;
+    }
     binaries::bring(context, &survey.changed_programs, &mut fetches).await?;
     binaries::kubelet_unit(context, &survey.programs, survey.packaged_kubelet).await?;
     if let Some(asked) = &action.containerd {
