@@ -7,7 +7,7 @@ use crate::rotation::{ANSWERED, SOME, move_clients, names, rotate};
 use crate::rotation_faults::{Scene, whatever_happens};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::load::{Access, DENSE, Load, Target, serves_as, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, serves_as, unharmed};
 use quorate_tests::product::{Fleet, by_hand, endpoint, kubernetes};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -44,11 +44,9 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
     let handed_out = n1.ok(JOIN_LINE)?;
     let access = Access::kubernetes(n1)?;
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(&own))?;
-    // Two hosts install packages while Kubernetes still settles: with many handshakes too, two cores leave the API server behind.
+    // With more handshakes or requests, two cores do not answer all of them in time, whether the endpoint moves or not.
     load.handshake_every(10.try_into()?);
     fleet.apply(&file(&own, &["w1"], &BALANCERS)?, FORM)?;
-    load.handshake_every(2.try_into()?);
-    load.at_rate(DENSE);
 
     for (from, to) in [(&own, &lb1), (&lb1, &lb2)] {
         println!("{from} -> {to}");
@@ -70,8 +68,6 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
         load.answered(SOME, ANSWERED)?;
         println!("{from} -> {to}: {}", load.counts());
         unharmed(&load.counts(), SOME)?;
-        // The first move met API servers that handshakes had swamped. With fewer, two cores come near the rate.
-        load.handshake_every(10.try_into()?);
     }
     let counts = load.finish()?;
     println!("{counts}");
