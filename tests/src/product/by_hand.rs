@@ -10,7 +10,7 @@ const CONTAINERD: &str = r#"version = 2
 sandbox_image = "SANDBOX"
 restrict_oom_score_adj = true
 [plugins."io.containerd.grpc.v1.cri".cni]
-bin_dir = "/opt/cni/bin"
+bin_dir = "/usr/lib/cni"
 conf_dir = "/etc/cni/net.d"
 "#;
 
@@ -29,6 +29,7 @@ WantedBy=multi-user.target
 
 /// What a worker runs.
 const IMAGES: [&str; 3] = ["pause", "kube-proxy", "coredns"];
+const ARCHIVE: &str = "/root/image.tar";
 
 pub fn prepare_worker(host: &Host) -> Result<()> {
     let folder = crate::kit::folder()?;
@@ -44,11 +45,14 @@ pub fn prepare_worker(host: &Host) -> Result<()> {
     host.ok(["systemctl", "daemon-reload"])?;
     host.ok(["systemctl", "restart", "containerd"])?;
     host.ok(["systemctl", "enable", "kubelet"])?;
-    for image in IMAGES {
-        let (local, remote) = (format!("images/{image}.tar"), format!("/root/{image}.tar"));
-        host.push(&folder.join(local), &remote, 0o600)?;
-        host.ok(["ctr", "--namespace", "k8s.io", "images", "import", &remote])?;
-        host.ok(["rm", &remote])?;
+    let images = IMAGES.map(|image| folder.join(format!("images/{image}.tar")));
+    // The lab's pod network runs in the busybox image.
+    for archive in images
+        .into_iter()
+        .chain(files(&crate::kit::busybox_image()?)?)
+    {
+        host.push(&archive, ARCHIVE, 0o600)?;
+        host.ok(["ctr", "--namespace", "k8s.io", "images", "import", ARCHIVE])?;
     }
     Ok(())
 }
