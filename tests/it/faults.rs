@@ -61,6 +61,7 @@ const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 
 /// One cluster, formed once.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn two_clients_apply_at_once_and_a_joiner_dies() -> Result<()> {
     let fleet = fleet(&ALL)?;
     two_clients_applying_at_once(&fleet).context("two clients")?;
@@ -173,6 +174,7 @@ fn left_with_ctrl_c(fleet: &Fleet, operation: &str) -> Result<()> {
 /// Three rows of the matrix: a cluster is formed by a coordinator that dies again and again, grows by orders that come thrice and out of
 /// order, and moves its endpoint by a coordinator that dies likewise.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
     faults::some(&[
         Place::new(
