@@ -121,7 +121,8 @@ pub fn file_at(
             "  frontends:\n    - {name: web, port: 80, backendPort: 30080, to: workers}\n",
         );
     }
-    text.push_str("ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency]\nkubernetes:\n");
+    // All hosts see the machine's network cards in /sys.
+    text.push_str("ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]\nkubernetes:\n");
     text.push_str("  addons: [cni.yaml]\n");
     text.push_str("  containerd: {systemdCgroup: false, restrictOomScoreAdj: true}\n");
     text.push_str(&format!("  config: |{LAB_CONFIG}{USERS_CONFIG}"));
