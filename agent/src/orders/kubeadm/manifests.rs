@@ -223,7 +223,7 @@ impl Wait<'_> {
 
     /// What is still to be waited for. A permanent error ends the wait.
     async fn look(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
-        // A look that ends early, as with an overloaded API server, starts the grace period anew.
+        // A look that ends early, as with an overloaded API server, restarts the grace period.
         let dns_fails = self.dns_fails.take();
         let seen = rollouts::look(&mut self.api, &self.workloads).await?;
         let nodes = self
