@@ -1,0 +1,121 @@
+//! Runs today's coordinator on the release's state or on one of its backups.
+//!
+//! The release's CA is replaced by a new one, so that the tests do not depend on the date.
+
+use crate::release::{Backup, Release, program, run};
+use anyhow::{Context, Result};
+use quorate::store::{Key, Store, Transaction};
+use quorate_pki::Authority;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::fs;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::{Duration, SystemTime};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+pub struct Coordinator {
+    pub release: Release,
+    pub metrics: String,
+    process: Child,
+}
+
+impl Coordinator {
+    pub fn on_state() -> Result<Self> {
+        let (release, address) = (Release::unpack()?, free_address()?);
+        run(&mut install(&release, "init", &address)?)?;
+        let folder = release.path("state/store");
+        fs::remove_dir_all(&folder)?;
+        fs::rename(release.path("coordinator/var/lib/quorate/store"), &folder)?;
+        // A coordinator refuses a state that carries the ID of another machine.
+        tokio::runtime::Runtime::new()?.block_on(async {
+            let store = Store::open(&folder)?;
+            let unclaim = Transaction::new().delete(Key::meta("machine"));
+            store.commit(unclaim).await?;
+            store.close().await;
+            anyhow::Ok(())
+        })?;
+        Self::serve(release, &address)
+    }
+
+    /// The new CA expires in ten days.
+    pub fn on_backup(name: &str) -> Result<Self> {
+        let (release, address) = (Release::unpack()?, free_address()?);
+        restore(&release, release.path("backups").join(name), &address)?;
+        Self::serve(release, &address)
+    }
+
+    fn serve(release: Release, address: &str) -> Result<Self> {
+        let (config, metrics) = (release.path("etc/coordinator.yaml"), free_address()?);
+        let enroll = free_address()?;
+        let text = json!({
+            "advertise": address, "listen": address, "enroll_listen": enroll, "enroll_advertise": enroll,
+            "metrics": metrics, "state_dir": release.path("state"),
+        });
+        fs::write(&config, text.to_string())?;
+        let mut serve = program("quorate")?;
+        serve.args(["serve", "--config"]).arg(config);
+        let process = serve.env("QUORATE_LOG", "error").spawn()?;
+        Ok(Coordinator {
+            release,
+            metrics,
+            process,
+        })
+    }
+
+    /// Runs a command with `-o json` in the folder of the cluster files. Returns its exit code and output.
+    pub fn json(&self, command: &str) -> Result<(Option<i32>, Value)> {
+        let output = program("quorate")?
+            .args(command.split(' ').chain(["-o", "json"]))
+            .env("QUORATE_CONTEXT", self.release.path("etc/context.yaml"))
+            .current_dir(self.release.path("files"))
+            .output()?;
+        let json = serde_json::from_slice(&output.stdout);
+        let json = json.with_context(|| format!("{output:?}"))?;
+        Ok((output.status.code(), json))
+    }
+}
+
+impl Drop for Coordinator {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Puts a new CA into the backup's header, updates the checksums, and restores it.
+pub fn restore(release: &Release, backup: PathBuf, address: &str) -> Result<()> {
+    let ca = Authority::create("compat", 365 * DAY, SystemTime::now() - 355 * DAY)?;
+    let mut header = Backup::read(&backup)?.header;
+    header["place"]["ca_cert_pem"] = ca.cert_pem().into();
+    header["place"]["ca_key_pem"] = ca.key_pem().as_str().into();
+    let sha256 = |text: &str| hex::encode(Sha256::digest(text));
+    let header = format!("{} {header}\n", &sha256(&header.to_string())[..16]);
+    let text = fs::read_to_string(&backup)?;
+    let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
+    lines[1] = &header;
+    lines.pop();
+    let text = lines.concat();
+    fs::write(&backup, format!("{text}sha256 {}\n", sha256(&text)))?;
+    run(install(release, "restore", address)?
+        .arg("--force")
+        .arg(backup))
+    .map(drop)
+}
+
+fn install(release: &Release, verb: &str, address: &str) -> Result<Command> {
+    let mut command = program("quorate")?;
+    command.args([verb, "--no-start", "--advertise", address]);
+    command.arg("--state-dir").arg(release.path("state"));
+    command.arg("--config-dir").arg(release.path("etc"));
+    Ok(command)
+}
+
+/// Stays below the ports that Linux gives to clients, which could take the port before the coordinator listens.
+fn free_address() -> Result<String> {
+    let mut all = (0..50).map(|_| format!("127.0.0.1:{}", rand::random_range(20_000..30_000)));
+    let free = all.find(|address| TcpListener::bind(address).is_ok());
+    free.context("no free port")
+}

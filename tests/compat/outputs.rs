@@ -1,0 +1,150 @@
+//! Today's `-o json` outputs have the fields, values and exit codes of the release's.
+
+use crate::coordinator::{Coordinator, restore};
+use crate::release::{Backup, Release, json, name, round_trip};
+use anyhow::{Context, Result, bail, ensure};
+use quorate_proto::v1;
+use quorate_tests::lab::eventually;
+use serde_json::{Deserializer, Value};
+use std::fs;
+use std::time::Duration;
+
+pub const STARTUP: Duration = Duration::from_secs(10);
+
+/// Like [`crate::release::contains`], but messages may be reworded and lists may have more entries. Fields that `changing` names
+/// as `PATH` or `PATH=OLD` only have to keep their type.
+fn resembles(old: &Value, new: &Value, path: &str, changing: &[&str]) -> Result<()> {
+    let is_message = |it: &Value| it.as_str().is_some_and(|text| text.contains(' '));
+    let may_change = || changing.contains(&path) || changing.contains(&&*format!("{path}={old}"));
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => old.iter().try_for_each(|(key, old)| {
+            let path = format!("{path}.{key}");
+            let new = new.get(key).with_context(|| format!("{path} is missing"))?;
+            resembles(old, new, &path, changing)
+        }),
+        (Value::Array(old), Value::Array(new)) => {
+            old.iter().enumerate().try_for_each(|(at, old)| {
+                let compare = |new| resembles(old, new, path, changing);
+                match new.iter().any(|new| compare(new).is_ok()) {
+                    true => Ok(()),
+                    false => compare(new.get(at).unwrap_or(&Value::Null)),
+                }
+            })
+        }
+        (Value::String(_), Value::String(_)) | (Value::Number(_), Value::Number(_))
+            if is_message(old) || may_change() =>
+        {
+            Ok(())
+        }
+        _ if old == new => Ok(()),
+        _ => bail!("{path}: {old} became {new}"),
+    }
+}
+
+/// Runs each "NAME EXIT-CODE COMMAND" of the folder's list, and compares its output with NAME.json.
+fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<()> {
+    let folder = coordinator.release.path(folder);
+    for line in fs::read_to_string(folder.join("commands"))?.lines() {
+        let [name, code, command] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+            bail!("cannot parse {line}");
+        };
+        let old = json(&folder.join(format!("{name}.json")))?;
+        eventually(STARTUP, command, || {
+            let (exit, new) = coordinator.json(command)?;
+            resembles(&old, &new, "", changing)?;
+            ensure!(exit == Some(code.parse()?), "exit code {exit:?}: {new}");
+            Ok(Some(()))
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_old_state_gives_the_same_outputs() -> Result<()> {
+    let coordinator = Coordinator::on_state()?;
+    let changing = [".epoch", ".version", r#".tokens.state="live""#];
+    replay(&coordinator, "stored", &changing)?;
+
+    // A plan shows a higher revision if today's code reads the same cluster file differently.
+    let records = Backup::read(&coordinator.release.path("backups/final"))?.records;
+    for (file, key) in [("etcd", "cluster/prod"), ("kubeadm", "cluster/kube")] {
+        let (_, plan) = coordinator.json(&format!("plan -f {file}.yaml"))?;
+        ensure!(plan["revision"] == records[key]["revision"], "{plan:#}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_restored_backup_gives_the_same_outputs() -> Result<()> {
+    let coordinator = Coordinator::on_backup("recovery")?;
+    let changing = [".epoch", ".version", ".tokens.state"];
+    // The restore ends the recovery that was running.
+    let ended = [".operations.finished", ".operations.finished_unix_ms"];
+    replay(&coordinator, "restored", &[&changing[..], &ended].concat())?;
+
+    let (_, expiring) = coordinator.json("certificates --state ends-soon")?;
+    let ca = serde_json::json!({"certificates": [
+        {"node": "coordinator", "state": "ends-soon", "certificate": {"kind": "ca"}},
+    ]});
+    resembles(&ca, &expiring, "", &[])
+}
+
+#[test]
+fn every_backup_is_restored() -> Result<()> {
+    let release = Release::unpack()?;
+    for backup in release.list("backups")? {
+        quorate::backup::check(&backup)?;
+        restore(&release, backup, "127.0.0.1:7443")?;
+    }
+    Ok(())
+}
+
+/// Undoes what the command line adds to a message: the schema version, formatted times and the names of enum values.
+fn undecorate(value: &mut Value) {
+    if let Some(list) = value.as_array_mut() {
+        list.iter_mut().for_each(undecorate);
+    } else if let Some(map) = value.as_object_mut() {
+        let times = map.keys().filter_map(|key| key.split_once("_unix"));
+        let added: Vec<String> = times.map(|(stem, _)| stem.to_owned()).collect();
+        map.retain(|key, it| key != "schema_version" && !(added.contains(key) && it.is_string()));
+        for (key, value) in map {
+            match key.as_str() {
+                "distribution" | "severity" | "part" => *value = 0.into(),
+                _ => undecorate(value),
+            }
+        }
+    }
+}
+
+/// These outputs need connected agents, so they are checked against the messages that the commands print.
+#[test]
+fn outputs_of_a_live_cluster_fit_the_messages() -> Result<()> {
+    let release = Release::unpack()?;
+    for file in release.list("live")? {
+        let name = name(&file);
+        let check = match name.split('-').next().unwrap_or_default() {
+            "certificates" => round_trip::<v1::ShowCertificatesResponse>,
+            "check" => round_trip::<v1::CheckResponse>,
+            "drill" if name == "drill" => round_trip::<v1::Measured>,
+            "drill" => round_trip::<v1::PlanDrillResponse>,
+            "endpoint" => round_trip::<v1::ShowEndpointResponse>,
+            "member" | "remove" | "replace" => round_trip::<v1::PlanRemovalResponse>,
+            "nodes" => round_trip::<v1::ListNodesResponse>,
+            "plan" => round_trip::<v1::PlanResponse>,
+            "progress" => round_trip::<v1::OperationEvent>,
+            "recover" => round_trip::<v1::PlanRecoveryResponse>,
+            "rotate" => round_trip::<v1::PlanRotationResponse>,
+            "snapshot" => round_trip::<v1::ListSnapshotsResponse>,
+            "start" | "stop" => round_trip::<v1::PlanPowerResponse>,
+            "status" => round_trip::<v1::StatusResponse>,
+            "watch" => round_trip::<v1::StatusEvent>,
+            _ => bail!("no message for {name}"),
+        };
+        for document in Deserializer::from_slice(&fs::read(file)?).into_iter() {
+            let mut old = document?;
+            undecorate(&mut old);
+            check(&old).with_context(|| name.clone())?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! The release's data, and how it is compared with today's.
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+/// An unpacked copy of the data, which a test may change.
+pub struct Release(TempDir);
+
+impl Release {
+    pub fn unpack() -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/c6bafd5/data.tar.xz");
+        let mut tar = Command::new("tar");
+        run(tar.arg("-xf").arg(archive).current_dir(&folder))?;
+        Ok(Release(folder))
+    }
+
+    pub fn path(&self, path: impl AsRef<Path>) -> PathBuf {
+        self.0.path().join(path)
+    }
+
+    /// The entries of a folder. An empty folder is an error, so that no test passes without data.
+    pub fn list(&self, folder: impl AsRef<Path>) -> Result<Vec<PathBuf>> {
+        let folder = self.path(folder);
+        let entries = fs::read_dir(&folder).with_context(|| folder.display().to_string())?;
+        let paths = entries.map(|entry| Ok(entry?.path()));
+        let paths: Vec<PathBuf> = paths.collect::<Result<_>>()?;
+        ensure!(!paths.is_empty(), "{} is empty", folder.display());
+        Ok(paths)
+    }
+}
+
+pub fn name(path: &Path) -> String {
+    let name = path.file_stem().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+pub fn json(path: &Path) -> Result<Value> {
+    let bytes = fs::read(path).with_context(|| path.display().to_string())?;
+    Ok(serde_json::from_slice(&bytes)?)
+}
+
+/// A backup, read without the coordinator's code.
+pub struct Backup {
+    pub header: Value,
+    pub records: BTreeMap<String, Value>,
+}
+
+impl Backup {
+    pub fn read(path: &Path) -> Result<Self> {
+        let text = fs::read_to_string(path)?;
+        // The first and last lines are not "CHECKSUM JSON".
+        let parse = |line: &str| serde_json::from_str::<Value>(line.split_once(' ')?.1).ok();
+        let mut lines = text.lines().filter_map(parse);
+        let header = lines.next().context("no header")?;
+        let record = |line: Value| Some((line["key"].as_str()?.to_owned(), line["value"].clone()));
+        let records: BTreeMap<_, _> = lines.filter_map(record).collect();
+        ensure!(header["records"] == records.len(), "records are missing");
+        Ok(Backup { header, records })
+    }
+}
+
+/// Today's program of this name. Cargo puts it one folder above the test.
+pub fn program(name: &str) -> Result<Command> {
+    let test = std::env::current_exe()?;
+    let path = test.ancestors().nth(2).context("no folder")?.join(name);
+    ensure!(path.is_file(), "no {name}: run cargo build --workspace");
+    Ok(Command::new(path))
+}
+
+/// Returns the standard output of a command that has to succeed.
+pub fn run(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Decodes into today's type and encodes again. A renamed field is lost on the way, even if it has a default.
+pub fn round_trip<T: Serialize + DeserializeOwned>(old: &Value) -> Result<()> {
+    contains(old, &serde_json::to_value(T::deserialize(old)?)?)
+}
+
+/// Checks that `new` has every field of `old` with the same value. It may have more fields.
+pub fn contains(old: &Value, new: &Value) -> Result<()> {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => old.iter().try_for_each(|(key, old)| {
+            let new = new.get(key).with_context(|| format!("{key} is missing"))?;
+            contains(old, new).with_context(|| key.clone())
+        }),
+        (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
+            let mut pairs = old.iter().zip(new);
+            pairs.try_for_each(|(old, new)| contains(old, new))
+        }
+        _ if old == new => Ok(()),
+        _ => bail!("{old} became {new}"),
+    }
+}
