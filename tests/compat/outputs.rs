@@ -48,7 +48,11 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
         let [name, code, command] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
             bail!("cannot parse {line}");
         };
-        let old = json(&folder.join(format!("{name}.json")))?;
+        let mut old = json(&folder.join(format!("{name}.json")))?;
+        // Whether a snapshot is overdue depends on the date.
+        if let Some(Value::Array(lines)) = old.get_mut("lines") {
+            lines.retain(|line| line["finding"]["name"] != "Snapshots");
+        }
         eventually(STARTUP, command, || {
             let (exit, new) = coordinator.json(command)?;
             resembles(&old, &new, "", changing)?;
