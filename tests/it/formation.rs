@@ -3,8 +3,8 @@
 use crate::{drill, orphans, preflight, secrets};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, Lab, Output, eventually};
+use quorate_tests::loadgen::cpu_ticks;
 use quorate_tests::product::{Fleet, etcd, file};
-use quorate_tests::sim::cpu_ticks;
 use std::thread;
 use std::time::Duration;
 

@@ -166,5 +166,4 @@ fn reason(node: &Value) -> String {
 }
 
 #[cfg(test)]
-#[path = "kube_tests.rs"]
 mod tests;

@@ -3,8 +3,8 @@
 use super::{CLUSTER, NODES};
 use crate::kit;
 use crate::lab::{Host, Lab};
+use crate::loadgen::usage::kib_of;
 use crate::product::{Fleet, file, kubernetes};
-use crate::sim::usage::kib_of;
 use anyhow::{Context, Result};
 use serde::Serialize;
 use std::path::PathBuf;

@@ -216,5 +216,4 @@ fn unusable(error: PkiError) -> Problem {
 }
 
 #[cfg(test)]
-#[path = "certificates_tests.rs"]
 mod tests;

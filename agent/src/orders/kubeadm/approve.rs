@@ -153,5 +153,4 @@ fn refused(name: &str, config: &NodeConfig, reasons: &[String]) -> Problem {
 }
 
 #[cfg(test)]
-#[path = "approve_tests.rs"]
 mod tests;

@@ -119,5 +119,4 @@ fn value_of(taint: &Value) -> &str {
 }
 
 #[cfg(test)]
-#[path = "labels_tests.rs"]
 mod tests;

@@ -99,5 +99,4 @@ fn collided(path: &str) -> Problem {
 }
 
 #[cfg(test)]
-#[path = "out_of_service_tests.rs"]
 mod tests;

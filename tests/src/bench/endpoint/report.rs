@@ -8,8 +8,8 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::loadgen::Durations;
 use crate::product::load::{self, Counts};
-use crate::sim::Durations;
 
 const MIB: f64 = 1024.0 * 1024.0;
 

@@ -3,11 +3,11 @@
 
 use super::report::{Pace, Simulated};
 use super::trail::Trail;
-use crate::sim::cluster::{self};
-use crate::sim::fleet::Node;
-use crate::sim::operator::Operator;
-use crate::sim::world::{Place, Span};
-use crate::sim::{Durations, Fleet};
+use crate::loadgen::cluster::{self};
+use crate::loadgen::fleet::Node;
+use crate::loadgen::operator::Operator;
+use crate::loadgen::world::{Place, Span};
+use crate::loadgen::{Durations, Fleet};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

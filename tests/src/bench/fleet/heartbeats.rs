@@ -3,9 +3,9 @@
 use super::report::{Report, Who};
 use super::size::Scene;
 use super::{SETTLED, figures, orders};
-use crate::sim::Fleet;
-use crate::sim::fleet::Node;
-use crate::sim::world::Role;
+use crate::loadgen::Fleet;
+use crate::loadgen::fleet::Node;
+use crate::loadgen::world::Role;
 use anyhow::{Context, Result, anyhow, ensure};
 use quorate_agent::identity::AgentIdentity;
 use quorate_agent::journal::now_ms;

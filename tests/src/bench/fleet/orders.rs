@@ -3,10 +3,10 @@
 use super::figures::{self, Figure};
 use super::report::{Report, Who};
 use super::size::Scene;
-use crate::sim::cluster::{self, CONTROL_PLANES};
-use crate::sim::operator::Operator;
-use crate::sim::world::Role;
-use crate::sim::{Durations, Fleet, World};
+use crate::loadgen::cluster::{self, CONTROL_PLANES};
+use crate::loadgen::operator::Operator;
+use crate::loadgen::world::Role;
+use crate::loadgen::{Durations, Fleet, World};
 use anyhow::{Context, Result};
 use quorate_pki::KeyRequest;
 use std::sync::Arc;

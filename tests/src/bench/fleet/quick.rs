@@ -2,9 +2,9 @@
 //! file that `recorded.json` is replaced with when one of them changes for a good reason. Recorded unoptimized, as the ordinary tests run.
 
 use super::orders::Asker;
-use crate::sim::cluster::{self, CONTROL_PLANES};
-use crate::sim::fleet::Node;
-use crate::sim::{Durations, Fleet};
+use crate::loadgen::cluster::{self, CONTROL_PLANES};
+use crate::loadgen::fleet::Node;
+use crate::loadgen::{Durations, Fleet};
 use anyhow::{Result, ensure};
 use nix::time::{ClockId, clock_gettime};
 use quorate_pki::{Authority, Leaf, Name, TlsMaterial, Usage, client_config, mutual_server_config};

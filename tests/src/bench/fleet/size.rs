@@ -2,9 +2,9 @@
 
 use super::report::{Report, Who};
 use super::{MIB, SETTLED, figures};
-use crate::sim::cluster::{self, CONTROL_PLANES};
-use crate::sim::fleet::Node;
-use crate::sim::{Durations, Fleet};
+use crate::loadgen::cluster::{self, CONTROL_PLANES};
+use crate::loadgen::fleet::Node;
+use crate::loadgen::{Durations, Fleet};
 use anyhow::{Result, ensure};
 use std::thread::sleep;
 use std::time::{Duration, Instant};

@@ -3,8 +3,8 @@
 use super::figures;
 use super::report::{Report, Who};
 use super::size::Scene;
-use crate::sim::cluster;
-use crate::sim::operator::Operator;
+use crate::loadgen::cluster;
+use crate::loadgen::operator::Operator;
 use anyhow::Result;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;

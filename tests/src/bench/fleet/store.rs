@@ -2,8 +2,8 @@
 
 use super::figures;
 use super::report::{Report, Who};
+use crate::loadgen::fleet::on_disk;
 use crate::preload;
-use crate::sim::fleet::on_disk;
 use anyhow::{Context, Result, ensure};
 use quorate::store::{Key, Kind, Store, Transaction};
 use quorate_pki::{Authority, KeyRequest, Leaf, Usage};

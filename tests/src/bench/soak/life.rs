@@ -1,9 +1,9 @@
 //! Everything that comes and goes before one coordinator, again and again.
 
 use crate::bench::fleet::orders::Asker;
-use crate::sim::cluster::{self, CONTROL_PLANES};
-use crate::sim::fleet::Node;
-use crate::sim::{Durations, Fleet, Usage};
+use crate::loadgen::cluster::{self, CONTROL_PLANES};
+use crate::loadgen::fleet::Node;
+use crate::loadgen::{Durations, Fleet, Usage};
 use anyhow::Result;
 use quorate::store::AUDIT_KEPT;
 use std::collections::VecDeque;

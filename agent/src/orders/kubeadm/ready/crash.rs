@@ -334,5 +334,4 @@ async fn kubelet_lines() -> Vec<String> {
 }
 
 #[cfg(test)]
-#[path = "crash_tests.rs"]
 mod tests;

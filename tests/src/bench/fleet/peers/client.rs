@@ -1,7 +1,7 @@
 //! Clients that come back as our agents do: at once, then by the same backoff.
 
 use super::{ARRIVES, Peer};
-use crate::sim::presence::Presence;
+use crate::loadgen::presence::Presence;
 use anyhow::{Context, Result};
 use quorate_agent::link::backoff::{Backoff, Ended};
 use std::sync::Arc;

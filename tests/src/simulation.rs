@@ -1,6 +1,6 @@
 //! Deterministic simulation: the real coordinator engine, planner and store, and the real agents' runner, inbox and journal, in one
 //! thread and in virtual time, over machines, a network, a disk and an etcd that are models. Everything follows from a seed.
-//! Not to be confused with [`crate::sim`], which puts simulated agents before a real coordinator process to measure it.
+//! Not to be confused with [`crate::loadgen`], which puts simulated agents before a real coordinator process to measure it.
 //!
 //! - [`schedule`]: one run; [`command`]: many of them; [`trace`]: what happened; [`log`]: what was logged; [`random`]: all chance;
 //! - [`world`]: the truth, [`machine`]: what survives what, [`etcd`]: membership as etcd has it, [`processes`]: who runs and leads;

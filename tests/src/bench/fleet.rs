@@ -19,7 +19,7 @@ mod status;
 pub mod store;
 mod storm;
 
-use crate::sim::fleet::allow_files;
+use crate::loadgen::fleet::allow_files;
 use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum;
 use report::Report;

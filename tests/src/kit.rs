@@ -31,8 +31,8 @@ pub const NODE_PACKAGES: [&str; 6] = [
     "iptables",
     "socat",
 ];
-const POD_NETWORK: &str = include_str!("cni.yaml");
-const PAUSE: &str = include_str!("pause.c");
+const POD_NETWORK: &str = include_str!("kit/cni.yaml");
+const PAUSE: &str = include_str!("kit/pause.c");
 /// CoreDNS 1.8 does not know the `disable` lines of kubeadm's Corefile, so it is started without them.
 const START_COREDNS: &str =
     r#"grep -v ' disable ' "$2" >/dev/shm/Corefile; exec coredns -conf /dev/shm/Corefile"#;

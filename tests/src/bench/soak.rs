@@ -5,7 +5,7 @@
 mod life;
 mod trend;
 
-use crate::sim::{Usage, cluster};
+use crate::loadgen::{Usage, cluster};
 use anyhow::{Context, Result, ensure};
 use life::Life;
 use serde_json::json;
