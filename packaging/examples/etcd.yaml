@@ -1,8 +1,8 @@
 # Five etcd members in three zones, behind a load balancer that quorate manages.
-# quorate plan -f etcd.yaml; every field: man quorate-cluster-file
+# Preview it with "quorate plan -f etcd.yaml". "man quorate-cluster-file" describes every field.
 name: registry
 distribution: etcd
-# Where clients reach the cluster. It goes into every member's certificate.
+# The address that clients use. It is added to every member's certificate.
 endpoint: 10.0.0.10:2379
 certificateNames:
   - etcd.example.org
@@ -18,6 +18,6 @@ nodes:
   - {name: etcd4, address: 10.0.1.2, roles: [etcd], zone: a}
   - {name: etcd5, address: 10.0.2.2, roles: [etcd], zone: b}
 
-# Packages that were not added as artifacts come from the machines' own apt sources. Leave it out where there is no network.
+# Packages that were not added as artifacts come from the machines' own apt sources. Omit this in an air gap.
 install:
   hostSources: true

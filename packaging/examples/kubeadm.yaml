@@ -1,9 +1,9 @@
 # Three control planes in three zones and two workers, behind a load balancer that quorate manages.
-# quorate plan -f kubeadm.yaml; every field: man quorate-cluster-file
+# Preview it with "quorate plan -f kubeadm.yaml". "man quorate-cluster-file" describes every field.
 name: prod
 distribution: kubeadm
 version: v1.33.13
-# Under this name and port the API is reached, for as long as the cluster lives. In DNS it has to lead to lb1.
+# The address of the Kubernetes API. The name must resolve to lb1.
 endpoint: k8s.example.org:6443
 
 loadBalancer:
@@ -29,21 +29,22 @@ nodes:
 kubernetes:
   podSubnet: 10.244.0.0/16
   serviceSubnet: 10.96.0.0/12
-  # Laid over quorate's own documents, kind by kind.
+  # Merged over quorate's default document of the same kind.
   config: |
     apiVersion: kubelet.config.k8s.io/v1beta1
     kind: KubeletConfiguration
     serializeImagePulls: false
     maxParallelImagePulls: 4
-  # A network add-on at least, for the podSubnet above. Paths are relative to this file. Flannel, for one:
+  # Include a network add-on for the podSubnet above. Paths are relative to this file. For example, to use Flannel:
   # curl -Lo cni.yaml https://github.com/flannel-io/flannel/releases/latest/download/kube-flannel.yml
   addons:
     - cni.yaml
 
-# Where packages come from that were not added as artifacts; what is not there, from the machines' own apt sources.
-# Leave install out where there is no network. The key: curl -O https://pkgs.k8s.io/core:/stable:/v1.33/deb/Release.key
+# Packages that were not added as artifacts come from this source, then from the machines' own. Omit install in an air gap.
+# Set uri to the Kubernetes 1.33 apt repository or your mirror of it, and download Release.key from there. For its address,
+# see https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/
 install:
   apt:
-    uri: https://pkgs.k8s.io/core:/stable:/v1.33/deb/
+    uri: https://apt.example.org/kubernetes/v1.33/deb/
     suite: /
     key: Release.key
