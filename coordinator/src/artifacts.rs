@@ -1,5 +1,5 @@
-//! Packages, programs, images and manifests that nodes fetch, each under the digest of its content. The files lie in
-//! one folder; what they are is in the store. A file counts only with its record.
+//! The artifact store: packages, binaries, images and manifests that nodes download by content digest. The files are in one directory and
+//! their metadata is in the store. A file without a record is ignored.
 
 mod architecture;
 mod closure;
@@ -24,11 +24,11 @@ use std::sync::Arc;
 use tokio::io::AsyncSeekExt;
 use tokio::sync::Semaphore;
 
-/// Largest artifact: an archive with all images of a release is about 1 GiB.
+/// An archive with all images of a release is about 1 GiB.
 pub const MAX_ARTIFACT_BYTES: u64 = 8 * 1024 * 1024 * 1024;
-/// Uploads at a time; more would only share the same disk.
+/// More concurrent uploads would only compete for the same disk.
 const MAX_UPLOADS: usize = 4;
-/// Unfinished files; removed at start.
+/// The name prefix of unfinished uploads.
 const INCOMING: &str = ".incoming-";
 
 pub struct Artifacts {
@@ -38,7 +38,7 @@ pub struct Artifacts {
 }
 
 impl Artifacts {
-    /// Makes the folder, and removes what an interrupted upload has left in it.
+    /// Creates the directory and removes the files of interrupted uploads.
     pub fn open(folder: impl Into<PathBuf>, store: Arc<Store>) -> Result<Self, Problem> {
         let folder = folder.into();
         prepare(&folder).map_err(|error| file_problem("prepare", &folder, &error))?;
@@ -49,7 +49,7 @@ impl Artifacts {
         })
     }
 
-    /// By name, then digest.
+    /// Sorted by name, then digest.
     pub fn list(&self) -> Result<Vec<ArtifactRef>, StoreError> {
         let found = self.store.scan(&Prefix::all(Kind::Artifact))?;
         let mut artifacts: Vec<ArtifactRef> = found.into_iter().map(|(_, one)| one).collect();
@@ -57,7 +57,7 @@ impl Artifacts {
         Ok(artifacts)
     }
 
-    /// In the order in which they were added. Those of older releases have no sequence number, and come first.
+    /// Sorted by upload order. Artifacts from older releases have no sequence number and come first.
     pub fn oldest_first(&self) -> Result<Vec<ArtifactRef>, StoreError> {
         let mut found = self
             .store
@@ -70,7 +70,7 @@ impl Artifacts {
         self.store.read(&Key::artifact(digest))
     }
 
-    /// The content from `offset` on, and how much of it is left. Only what is known is found, whatever `digest` says.
+    /// Opens the artifact at `offset` and returns the remaining length. Only a digest that has a record is turned into a path.
     pub async fn read(&self, digest: &str, offset: u64) -> Result<(tokio::fs::File, u64), Problem> {
         let known = self.known(digest)?;
         let left = known.size.checked_sub(offset).ok_or_else(|| {
@@ -87,7 +87,7 @@ impl Artifacts {
         Ok((file, left))
     }
 
-    /// A node that fetches it now gets the rest; who asks later gets an error that says what to do.
+    /// Downloads in progress complete. Later requests fail with a next step.
     pub async fn remove(&self, who: &str, digest: &str) -> Result<(), Problem> {
         let known = self.known(digest)?;
         let path = self.path(&known.digest)?;
@@ -95,7 +95,7 @@ impl Artifacts {
         let record = Transaction::new()
             .delete(Key::artifact(&known.digest))
             .audit(who, "remove-artifact", detail);
-        // The record first: a file without one counts for nothing, a record without its file promises what is not there.
+        // Delete the record first: a file without a record is harmless, but a record without a file is not.
         self.store.commit(record).await?;
         match tokio::fs::remove_file(&path).await {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -107,7 +107,7 @@ impl Artifacts {
 
     fn known(&self, digest: &str) -> Result<ArtifactRef, Problem> {
         self.get(digest)?.ok_or_else(|| {
-            Problem::new("missing-artifact", "there is no such artifact")
+            Problem::new("missing-artifact", "artifact not found")
                 .at(digest.chars().take(80).collect::<String>())
                 .next("quorate artifacts list")
         })
@@ -115,7 +115,7 @@ impl Artifacts {
 
     fn path(&self, digest: &str) -> Result<PathBuf, Problem> {
         let hex = digest_hex(digest).ok_or_else(|| {
-            Problem::new("invalid-digest", "a digest is sha256: and 64 hex digits")
+            Problem::new("invalid-digest", "a digest must be sha256: followed by 64 hex digits")
                 .at(digest.chars().take(80).collect::<String>())
         })?;
         Ok(self.folder.join(hex))

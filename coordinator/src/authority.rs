@@ -1,9 +1,6 @@
-//! Who may call the coordinator: its certificate authority, join tokens, nodes, users and their revocation.
+//! Decides who may call the coordinator: its CA, join tokens, nodes, users and revocation.
 //!
-//! - `files`: CA and serving certificate; `tokens`, `enroll`, `renew`: how nodes come and stay;
-//!   `users`: people and scripts; `revoke`: how either goes; `upkeep`: what is done from time to time.
-//!
-//! Effects on live sessions are the caller's: what was revoked is returned.
+//! Functions that revoke an identity return it. The caller must close its sessions.
 
 mod enroll;
 mod files;
@@ -37,7 +34,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-/// A change that meets another one is judged anew this often before it gives up.
+/// How often a transaction is tried when it conflicts with a concurrent one.
 const MAX_CONFLICTS: usize = 5;
 
 pub struct Authority {
@@ -53,7 +50,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// `names` are those of the serving certificate.
+    /// `names` are the SANs of the serving certificate.
     pub fn open(state: &Path, names: Vec<Name>, store: Arc<Store>) -> Result<Self, Problem> {
         let files = Files::new(state);
         let ca = files.load_ca()?;
@@ -76,12 +73,12 @@ impl Authority {
         })
     }
 
-    /// For the listener of agents and operators; asks for a certificate.
+    /// The TLS configuration for agents and operators, which requires a client certificate.
     pub fn mutual_config(&self) -> Arc<ServerConfig> {
         self.mutual.load()
     }
 
-    /// For the enrolment listener.
+    /// The TLS configuration of the enrollment listener.
     pub fn enroll_config(&self) -> Arc<ServerConfig> {
         self.enroll.load()
     }
@@ -94,7 +91,7 @@ impl Authority {
         self.ca.spki_pin()
     }
 
-    /// Proof for who holds the same authority: see [`Ca::seal`].
+    /// Creates a proof that any holder of the same CA can verify; see [`Ca::seal`].
     pub fn seal(&self, purpose: &str, data: &[u8]) -> Vec<u8> {
         self.ca.seal(purpose, data)
     }
@@ -103,7 +100,7 @@ impl Authority {
         self.ca.is_sealed(purpose, data, seal)
     }
 
-    /// The record of a node that may talk to us.
+    /// The node's record, unless the node is revoked.
     pub fn node(&self, id: &str) -> Result<Option<NodeRecord>, StoreError> {
         let node: Option<NodeRecord> = self.store.read(&Key::node(id))?;
         Ok(node.filter(|node| node.revoked_unix.is_none()))
@@ -122,7 +119,7 @@ impl Authority {
             .collect())
     }
 
-    /// Of the coordinator itself: its authority, and what it serves with.
+    /// The coordinator's CA certificate and serving certificate.
     pub fn own_certificates(&self) -> Result<Vec<CertificateInfo>, Problem> {
         let serving = lock(&self.material).cert_chain_pem.clone();
         let serving = inspect_pem(&serving).map_err(problem)?;
@@ -157,7 +154,7 @@ impl Authority {
     }
 }
 
-/// A certificate in the coordinator's state folder.
+/// Describes a certificate in the coordinator's state directory.
 fn own(kind: &str, place: &Path, info: &Inspected) -> CertificateInfo {
     CertificateInfo {
         place: place.display().to_string(),
@@ -173,10 +170,10 @@ fn own(kind: &str, place: &Path, info: &Inspected) -> CertificateInfo {
     }
 }
 
-/// A client certificate: the role and the id are in its URI, and nothing else of it is looked at.
+/// A client certificate template. Authorization uses only the role and ID in its URI SAN.
 pub(crate) fn leaf(identity: &Identity, common_name: &str, validity: Duration) -> Leaf {
     Leaf {
-        // Longer names than a certificate can carry here are for people only.
+        // The common name is only informational, so it can be truncated.
         common_name: common_name.chars().take(64).collect(),
         organization: Vec::new(),
         names: Vec::new(),
@@ -200,7 +197,7 @@ pub(crate) fn agent_identity(id: &str) -> Result<Identity, Problem> {
     Identity::new(Role::Agent, id).map_err(problem)
 }
 
-/// The caller's mistake where the caller's input is at fault, ours otherwise.
+/// Reports errors caused by the caller's input as `invalid-request`, and all others as internal.
 pub(crate) fn problem(error: PkiError) -> Problem {
     let of_caller = matches!(
         error,

@@ -1,7 +1,7 @@
-//! The coordinator's state as one file, and back: see [`file`] for its form, [`restore`] for what becomes of it.
+//! Backs up the coordinator's state to one file ([`file`]) and restores it ([`restore`]).
 //!
-//! It holds the private key of the coordinator's authority. Not in it: artifacts, which are large and can be added again,
-//! and the serving certificate, which is made anew for the addresses of the new place.
+//! A backup contains the CA's private key. It omits artifacts, which are large and can be added again, and the serving certificate, which
+//! is reissued for the new addresses.
 
 mod file;
 mod restore;
@@ -20,7 +20,7 @@ use std::io::BufReader;
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Everything of a coordinator beside its records.
+/// The coordinator's state outside the store: its configuration and CA.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Place {
     pub config: Config,
@@ -55,7 +55,7 @@ impl Drop for Place {
     }
 }
 
-/// Of a coordinator that does not run. Opening its store repairs what a crash has left.
+/// Reads the state of a stopped coordinator. Opening the store also runs crash recovery.
 pub async fn of_files(config: &Config) -> Result<(Place, Copy), Problem> {
     let store = Store::open(&config.state_dir.join("store"))?;
     let copy = store.copy();
@@ -63,14 +63,14 @@ pub async fn of_files(config: &Config) -> Result<(Place, Copy), Problem> {
     Ok((Place::of(config)?, copy))
 }
 
-/// Reads back what was written.
+/// Reads and verifies a backup file.
 pub fn check(path: &Path) -> Result<Backup, Problem> {
     let opened =
         std::fs::File::open(path).map_err(|error| crate::files::problem("read", path, &error))?;
     read(BufReader::new(opened)).map_err(|problem| problem.at(path.display().to_string()))
 }
 
-/// The authority of a backup as files.
+/// Writes the backup's CA to the state directory.
 fn put_authority(state: &Path, place: &Place) -> Result<(), Problem> {
     let files = Files::new(state);
     crate::files::make_folder(&state.join("ca"), 0o700)?;

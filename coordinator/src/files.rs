@@ -1,4 +1,4 @@
-//! Durable file writes: temporary file, fsync, rename, fsync of the folder.
+//! File helpers, including atomic and durable writes.
 
 use quorate_proto::v1::Problem;
 use std::fs::{self, File, Permissions};
@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
-/// Replaces the file at once or not at all. The folder must exist.
+/// Replaces the file atomically: temporary file, fsync, rename, fsync of the directory. The directory must exist.
 pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Problem> {
     let fail = |error: std::io::Error| problem("write", path, &error);
     let folder = path.parent().unwrap_or(Path::new("/"));
@@ -14,7 +14,7 @@ pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Proble
         .prefix(".quorate-")
         .tempfile_in(folder)
         .map_err(fail)?;
-    // Made with 0600; widened only before the content is public under its name.
+    // The temporary file has mode 0600 until just before the rename.
     file.write_all(content).map_err(fail)?;
     file.as_file()
         .set_permissions(Permissions::from_mode(mode))
@@ -30,7 +30,7 @@ pub fn read_text(path: &Path) -> Result<String, Problem> {
     fs::read_to_string(path).map_err(|error| problem("read", path, &error))
 }
 
-/// With its parents; an existing folder keeps its mode.
+/// Also creates the parents. An existing directory keeps its mode.
 pub fn make_folder(path: &Path, mode: u32) -> Result<(), Problem> {
     fs::DirBuilder::new()
         .recursive(true)
@@ -47,7 +47,7 @@ pub fn problem(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
     Problem::new(code, format!("cannot {verb} a file: {error}")).at(path.display().to_string())
 }
 
-/// Of this machine; empty if it has none that can be read.
+/// Empty if the host name cannot be read.
 pub fn hostname() -> String {
     nix::unistd::gethostname()
         .ok()

@@ -1,5 +1,5 @@
-//! What `quorate init` does to a machine: authority, store, configuration, and access for root. The configuration is
-//! written last, so that an init that was interrupted can be run again, and a finished one cannot.
+//! `quorate init`: creates the CA, the store, the configuration and root's context. The configuration is written last, so an interrupted
+//! init can be run again and a finished one cannot.
 
 mod ownership;
 mod rights;
@@ -20,26 +20,26 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The daemon's user, made by the package.
+/// Created by the Debian package.
 const DAEMON_USER: &str = "quorate";
 const FIRST_ADMIN: &str = "root";
 const ADMIN_VALIDITY_SECONDS: u32 = 365 * 24 * 3600;
-/// There unless IPv6 is switched off.
+/// Exists unless IPv6 is disabled.
 const IPV6: &str = "/proc/net/if_inet6";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitReport {
     pub config: PathBuf,
-    /// Root's access. Holds a key; 0600.
+    /// Root's context file. It contains a private key and has mode 0600.
     pub context: PathBuf,
     pub state_dir: PathBuf,
-    /// Whose state it is now; None if it stays that of the caller.
+    /// The new owner of the state, or `None` if the caller keeps it.
     pub owner: Option<String>,
-    /// Of the new authority, as tokens carry it.
+    /// The CA pin, as embedded in join tokens.
     pub pin: String,
 }
 
-/// `advertise` are host:port, the preferred one first. Refuses where there is a coordinator already.
+/// `advertise` lists host:port addresses, the preferred one first. Fails if a coordinator already exists.
 pub async fn initialise(
     state_dir: &Path,
     config_dir: &Path,
@@ -50,7 +50,7 @@ pub async fn initialise(
     if config_path.exists() {
         return Err(Problem::new(
             "exists-coordinator",
-            "this machine has a coordinator already",
+            "this machine already has a coordinator",
         )
         .at(config_path.display().to_string())
         .next("quorate status; to start over, stop it and move its state and configuration away"));
@@ -80,7 +80,7 @@ async fn make_state(config: &Config) -> Result<(Context, String), Problem> {
     first_admin(config, store, "init").await
 }
 
-/// What `init` writes for these addresses.
+/// The configuration that `init` writes for these addresses.
 pub(crate) fn config_for(state_dir: &Path, advertise: &[String]) -> Result<Config, Problem> {
     let (first, also) = advertise
         .split_first()
@@ -94,12 +94,12 @@ pub(crate) fn config_for(state_dir: &Path, advertise: &[String]) -> Result<Confi
         metrics: Some(METRICS),
         state_dir: state_dir.to_owned(),
     };
-    // Before anything is made: what the daemon would not take at its start.
+    // Fail before anything is created if the daemon would reject the configuration.
     config_text(&config)?;
     Ok(config)
 }
 
-/// Access for root on this machine, and the pin of the authority that gives it. The store is closed then.
+/// Creates root's admin context and closes the store. Also returns the CA pin.
 pub(crate) async fn first_admin(
     config: &Config,
     store: Store,
@@ -127,10 +127,10 @@ pub(crate) async fn first_admin(
     Ok((context, authority.pin()))
 }
 
-/// All addresses of the machine, with the advertised port.
+/// The wildcard address with the advertised port.
 fn listen_address(endpoint: &quorate_proto::v1::Endpoint) -> Result<SocketAddr, Problem> {
     let port = u16::try_from(endpoint.port)
-        .map_err(|_| Problem::new("endpoint-malformed", "the port is no port"))?;
+        .map_err(|_| Problem::new("endpoint-malformed", "the port is out of range"))?;
     let any: IpAddr = match Path::new(IPV6).exists() {
         true => Ipv6Addr::UNSPECIFIED.into(),
         false => Ipv4Addr::UNSPECIFIED.into(),
@@ -141,15 +141,15 @@ fn listen_address(endpoint: &quorate_proto::v1::Endpoint) -> Result<SocketAddr, 
 pub(crate) fn config_text(config: &Config) -> Result<String, Problem> {
     let body = serde_saphyr::to_string(config)
         .map_err(|error| Problem::new("internal", format!("cannot write YAML: {error}")))?;
-    // Read back now rather than at the daemon's start.
+    // Validate now rather than when the daemon starts.
     Config::parse(&body)?;
     Ok(format!(
         "# Made by `quorate init`. Restart the coordinator after a change.\n{body}"
     ))
 }
 
-/// Gives the state to the daemon's user. Only root can, and only root needs to. Unit tests keep theirs, whether there is such a user or
-/// not: it does not reach their folders, and all of them share the database's threads, some of which would be left with its rights.
+/// Makes the daemon's user the owner of the state, if running as root. Unit tests skip this: that user cannot reach their directories, and
+/// they share sled's threads, some of which would keep its privileges.
 pub(crate) fn hand_over(state_dir: &Path) -> Result<Option<String>, Problem> {
     if cfg!(test) || !geteuid().is_root() {
         return Ok(None);
@@ -182,7 +182,7 @@ mod tests {
             ("10.0.0.1:7443", 7443)
         );
         assert_eq!(read.state_dir, state);
-        // Also on a machine that has the daemon's user.
+        // This holds even on a machine that has the daemon's user.
         assert_eq!(report.owner, None);
         let text = std::fs::read_to_string(&report.config).unwrap();
         assert!(text.contains("\nmetrics: 127.0.0.1:7446\n"), "{text}");

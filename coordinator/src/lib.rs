@@ -1,11 +1,11 @@
-//! Coordinator of quorate: knows the clusters, decides the next safe steps and orders agents to take them.
+//! The quorate coordinator: tracks clusters, decides the next safe steps and orders agents to execute them.
 //!
-//! - [`store`]: durable state; [`authority`]: who may call; [`server`]: listeners and services.
-//! - [`sessions`]: connected agents; [`artifacts`]: packages and images that nodes fetch.
-//! - [`tenure`]: whether this coordinator is the one; [`backup`]: its state as one file, and back.
-//! - [`pages`]: lists that are given out a part at a time.
-//! - [`engine`]: the reconcile loop; [`spec`]: the cluster file; [`cli`]: the command line.
-//! - [`serve`]: the daemon, put together; [`init`]: what `quorate init` does to a machine; [`metrics`]: what monitoring asks; [`meters`]: what is counted for it.
+//! - [`serve`] assembles the daemon, [`init`] sets up a new one, and [`cli`] is the command line.
+//! - [`engine`] is the reconcile loop, and [`spec`] parses the cluster file.
+//! - [`server`] has the listeners and gRPC services, [`auth`] decides who may call them, and [`sessions`] tracks connected agents.
+//! - [`store`] holds durable state, [`backup`] saves and restores it, and [`epoch`] fences a superseded coordinator.
+//! - [`artifacts`] stores the packages and images that nodes download.
+//! - [`instruments`] records metrics, and [`metrics`] serves them.
 
 pub mod artifacts;
 pub mod authority;

@@ -1,6 +1,6 @@
-//! The program `quorate`: everything is in the library.
+//! The `quorate` binary. All logic is in the library.
 
-/// With the system's allocator, a third of what many clusters cost at rest is spent in it.
+/// The system allocator accounts for a third of the CPU time that many idle clusters need.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,5 +1,4 @@
-//! What is counted and timed where it happens. Of the process, which is one coordinator: whoever counts needs one line and nobody's hand.
-//! [`crate::metrics`] shows it.
+//! The counters, gauges and histograms that [`crate::metrics`] exports. They are process-wide, so that recording a value needs no handle.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -10,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Orders that are timed at once: every node of a large fleet may have one. Beyond it the oldest, which may never be answered, are let go.
+/// The number of orders timed at once: every node of a large fleet may have one. Beyond that the oldest, which may never finish, are
+/// dropped.
 const TIMED: usize = 20_000;
 
 pub static METERS: LazyLock<Meters> = LazyLock::new(Meters::new);
@@ -22,14 +22,14 @@ pub struct Meters {
     rounds: Histogram,
     accepted: Histogram,
     done: Histogram,
-    /// When orders were sent whose result has not come, by their ids, which sort by age.
+    /// The send time of each unfinished order. Order IDs sort by age.
     sent: Mutex<BTreeMap<String, Instant>>,
     handshakes: Gauge,
     refused: Family<Why, Counter>,
     calls: Gauge,
 }
 
-/// One of those that are going on; over when dropped.
+/// Decrements a gauge when dropped.
 pub struct Open(&'static Gauge);
 
 impl Drop for Open {
@@ -43,23 +43,23 @@ fn open(gauge: &'static Gauge) -> Open {
     Open(gauge)
 }
 
-/// From the first bound, four times as much with each.
+/// A histogram whose buckets start at `first` and grow by a factor of four.
 fn seconds(first: f64, bounds: u16) -> Histogram {
     Histogram::new(exponential_buckets(first, 4.0, bounds))
 }
 
-/// No place or no turn; no TLS, or no certificate that is known; too slow.
+/// Why a connection was rejected: a limit was reached, the TLS handshake failed, or it timed out.
 const REASONS: [&str; 3] = ["busy", "failed", "late"];
 
 impl Meters {
     fn new() -> Self {
         let refused = Family::<Why, Counter>::default();
-        // So that the first one is seen as a step.
+        // Export zeros, so that the first rejection shows as an increase.
         for why in REASONS {
             refused.get_or_create(&[("reason", why)]).inc_by(0);
         }
         Meters {
-            // To 2 s, 4 s, 33 s and 44 minutes.
+            // The largest buckets are 2 s, 4 s, 33 s and 44 minutes.
             commits: seconds(0.000_5, 7),
             rounds: seconds(0.000_25, 8),
             accepted: seconds(0.000_5, 9),
@@ -71,27 +71,26 @@ impl Meters {
         }
     }
 
-    /// All of them, under the names that the manual has.
     pub fn register(&self, registry: &mut Registry) {
         for (name, help, histogram) in [
             (
                 "quorate_store_commit_seconds",
-                "From a change of the state being handed over until it is on disk",
+                "Time from submitting a transaction until it is on disk",
                 &self.commits,
             ),
             (
                 "quorate_reconcile_round_seconds",
-                "How long rounds took that look at a cluster and decide",
+                "Duration of one reconcile round of a cluster",
                 &self.rounds,
             ),
             (
                 "quorate_order_accept_seconds",
-                "From an order being sent until its agent has written it down",
+                "Time from sending an order until the agent has journaled it",
                 &self.accepted,
             ),
             (
                 "quorate_order_done_seconds",
-                "From an order being sent until its result came",
+                "Time from sending an order until its result arrives",
                 &self.done,
             ),
         ] {
@@ -99,17 +98,17 @@ impl Meters {
         }
         registry.register(
             "quorate_handshakes",
-            "Connections that have not shaken hands yet",
+            "Connections that have not completed the TLS handshake",
             self.handshakes.clone(),
         );
         registry.register(
             "quorate_connections_refused",
-            "Connections that did not come to be",
+            "Connections that were rejected or failed the TLS handshake",
             self.refused.clone(),
         );
         registry.register(
             "quorate_operator_calls",
-            "Calls of people and scripts that are being answered",
+            "Operator API calls in progress",
             self.calls.clone(),
         );
     }
@@ -122,7 +121,7 @@ impl Meters {
         self.rounds.observe(took.as_secs_f64());
     }
 
-    /// Sent again, it counts from the first time.
+    /// An order that is resent keeps its first send time.
     pub fn order_sent(&self, id: &str) {
         let mut sent = self.sent();
         if !sent.contains_key(id) {
@@ -133,7 +132,7 @@ impl Meters {
         }
     }
 
-    /// The node is away: the order is sent when it is back.
+    /// Stops timing an order whose node is disconnected. It is sent when the node reconnects.
     pub fn order_kept(&self, id: &str) {
         self.sent().remove(id);
     }
@@ -152,7 +151,7 @@ impl Meters {
         }
     }
 
-    /// `why`: one of [`REASONS`].
+    /// `why` is one of [`REASONS`].
     pub fn refused(&self, why: &'static str) {
         self.refused.get_or_create(&[("reason", why)]).inc();
     }

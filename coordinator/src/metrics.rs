@@ -1,8 +1,5 @@
-//! What monitoring asks: metrics in Prometheus' text format, and whether the coordinator is well. Over plain HTTP, so on
-//! the loopback unless somebody says otherwise; nothing of it is secret, and nothing can be changed through it.
-//!
-//! - `collect`, `process`: what there is to say; `health`: whether commits are accepted;
-//!   `listener`: bounded HTTP.
+//! The Prometheus metrics and health endpoints. They use plain HTTP and listen on the loopback interface by default. They are read-only and
+//! expose no secrets.
 
 mod collect;
 mod health;

@@ -1,16 +1,16 @@
-//! Lists that grow with the number of nodes are given out in pages: an answer stays small, and others are served between two of them.
-//! A token says after what the next page begins, so that a list that changes meanwhile neither repeats nor skips what stays in it.
+//! Pagination of lists that grow with the number of nodes. It keeps responses small and lets other calls run between pages. A page token
+//! names the last item returned, so a list that changes between pages neither repeats nor skips its remaining items.
 
-/// Most nodes at a time: each comes with its machine's facts, half a kilobyte.
+/// Nodes per page. Each takes about 500 bytes with its host facts.
 pub const NODES: usize = 2_000;
-/// Most certificates at a time: a quarter of a kilobyte each.
+/// Certificates per page. Each takes about 250 bytes.
 pub const CERTIFICATES: usize = 4_000;
-/// Most tokens at a time: a hundred bytes each.
+/// Tokens per page. Each takes about 100 bytes.
 pub const TOKENS: usize = 5_000;
-/// Most nodes in one answer of status: a hundred bytes each, and every page looks at its cluster anew.
+/// Nodes per status page. Each takes about 100 bytes, and every page recomputes its cluster's status.
 pub const STATUS_NODES: usize = 5_000;
 
-/// How many at a time, of those that were asked for. 0 is what older command lines say, which look for no next page: they get all.
+/// The effective page size. Older clients send 0 and do not request further pages, so they get everything.
 pub fn size(asked: u32, most: usize) -> usize {
     match usize::try_from(asked).unwrap_or(most) {
         0 => usize::MAX,
@@ -18,17 +18,17 @@ pub fn size(asked: u32, most: usize) -> usize {
     }
 }
 
-/// A place in a list that is sorted by two keys, as text.
+/// Encodes a position in a list that is sorted by two keys.
 pub fn token(first: &str, second: &str) -> String {
     format!("{first}/{second}")
 }
 
-/// Nothing is refused here: whatever was sent is a place in the list.
+/// Decodes a page token. Every string is a valid position.
 pub fn place(token: &str) -> (&str, &str) {
     token.split_once('/').unwrap_or((token, ""))
 }
 
-/// Whether a name is one of those that a pattern means: `*` stands for any characters, and nothing for every name.
+/// Matches a name against a pattern in which `*` stands for any characters. The empty pattern matches every name.
 pub fn fits(pattern: &str, name: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else {
         return pattern.is_empty() || pattern == name;
@@ -62,7 +62,7 @@ mod tests {
             ("*2", "n123", false),
             ("w*-a*9", "w1-a-a9", true),
             ("w*-a*9", "w1-b-9", false),
-            // The end is not also the start.
+            // The prefix and the suffix must not overlap.
             ("ab*ba", "aba", false),
             ("a*b*b", "ab", false),
             ("*", "", true),

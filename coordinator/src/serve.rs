@@ -1,4 +1,4 @@
-//! The daemon, put together: store, authority, sessions, engine and the two listeners.
+//! Assembles and runs the daemon: store, auth, sessions, engine and listeners.
 
 mod config;
 mod notify;
@@ -29,20 +29,18 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Time for calls under way to end when the daemon stops; systemd would wait for 90 s.
+/// The grace period for running calls at shutdown. systemd waits for 90 s.
 const DRAIN: Duration = Duration::from_secs(10);
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A coordinator that runs in this process.
 pub struct Daemon {
     pub parts: Parts,
-    /// Where agents and operators are served.
+    /// The address that serves agents and operators.
     pub session_address: SocketAddr,
     pub enroll_address: SocketAddr,
-    /// Where monitoring asks.
     pub metrics_address: Option<SocketAddr>,
-    /// Cancelled when it is to stop, and also when a listener has ended by itself.
+    /// Cancelled to stop the daemon, and when a listener exits unexpectedly.
     shutdown: CancellationToken,
     tasks: TaskTracker,
     _agents: AgentsThread,
@@ -56,8 +54,8 @@ struct Listeners {
 
 /// Runs until SIGTERM or SIGINT.
 pub async fn serve(config: Config) -> anyhow::Result<()> {
-    // Keys are in memory: no core dumps, and no other process of this user may look into it.
-    nix::sys::prctl::set_dumpable(false).context("cannot switch core dumps off")?;
+    // Private keys are in memory, so forbid core dumps and ptrace by other processes of this user.
+    nix::sys::prctl::set_dumpable(false).context("cannot disable core dumps")?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let daemon = Daemon::start(&config).await?;
@@ -69,7 +67,7 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
         sessions = %daemon.session_address,
         enrolment = %daemon.enroll_address,
         metrics = daemon.metrics_address.map(|at| at.to_string()),
-        "the coordinator serves"
+        "the coordinator is serving"
     );
     let asked = tokio::select! {
         _ = terminate.recv() => true,
@@ -79,15 +77,15 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
     notify::stopping();
     watchdog.abort();
     daemon.stop().await;
-    anyhow::ensure!(asked, "a listener has ended by itself");
+    anyhow::ensure!(asked, "a listener exited unexpectedly");
     Ok(())
 }
 
 impl Daemon {
     pub async fn start(config: &Config) -> Result<Self, Problem> {
         let state = &config.state_dir;
-        // First, so that agents wait for the store instead of being refused and backing off. That it is locked says more than that the
-        // port is taken, so an error here is told later.
+        // Listen first, so that agents queue while the store opens instead of being refused and backing off. A bind error is reported
+        // later, because a locked store is the more informative error.
         let agents = AgentsThread::start();
         let agents = agents.map_err(|error| Problem::new("runtime-failed", error.to_string()))?;
         let session_listener = {
@@ -97,7 +95,7 @@ impl Daemon {
         let store = Arc::new(Store::open(&state.join("store"))?);
         let names = server_names(&config.hosts()?, &hostname())?;
         let authority = Arc::new(Authority::open(state, names, Arc::clone(&store))?);
-        // Before anything can be ordered: an order of this run is never taken for one of an earlier run.
+        // Advance the epoch before any order is sent, so that orders of different runs are distinguishable.
         let tenure = Tenure::begin(Arc::clone(&store), Arc::clone(&authority)).await?;
         let tenure = Arc::new(tenure);
         let epoch = tenure.epoch();
@@ -184,23 +182,23 @@ impl Daemon {
         })
     }
 
-    /// Says goodbye to the agents, lets calls end, and closes the store.
+    /// Closes the agents' sessions, waits for running calls, and closes the store.
     pub async fn stop(self) {
-        self.parts.sessions.end_all("the coordinator stops");
+        self.parts.sessions.end_all("the coordinator is stopping");
         self.shutdown.cancel();
         if timeout(DRAIN, self.tasks.wait()).await.is_err() {
-            tracing::warn!("some calls did not end in time");
+            tracing::warn!("some calls did not finish before shutdown");
         }
         self.parts.store.close().await;
     }
 }
 
-/// Clusters are kept without metrics too: a port that is taken is told, and nothing else stops for it.
+/// Metrics are optional, so a port that is in use only causes a notice.
 fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
     match listen(address) {
         Ok(listener) => Some(listener),
         Err(problem) => {
-            tracing::error!(%problem, "no metrics");
+            tracing::error!(%problem, "cannot serve metrics");
             store.notice(format!(
                 "metrics are not served at {address}: {}. Set another `metrics` in coordinator.yaml and restart the coordinator",
                 problem.what
@@ -210,14 +208,14 @@ fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
     }
 }
 
-/// Once agents obey a newer coordinator, this one decides nothing any more and lets its agents go there.
+/// Once agents follow a newer coordinator, stops the engine and disconnects the remaining agents so that they move too.
 async fn step_back(parts: Parts, engine: Arc<Engine>) {
     parts.tenure.superseded().await;
     engine.stop();
     parts.sessions.end_all(SUPERSEDED);
 }
 
-/// Half a coordinator is none: it ends with either listener, and systemd starts it again.
+/// Shuts the daemon down when a listener exits, so that systemd restarts it.
 async fn until_end(serve: impl Future<Output = ()>, shutdown: CancellationToken) {
     let _ends = shutdown.drop_guard();
     serve.await;

@@ -1,8 +1,6 @@
-//! The two listeners and what they serve.
+//! The two TLS listeners and their gRPC services: `agent`, `operator` and `enrollment`.
 //!
-//! - `gate`, `listener`, `connection`: from a TCP connection to one with a verified identity; `http2`: its calls;
-//!   `authorize`: the one table of who may call what; `status`: problems on the wire; `thread`: where agents are served.
-//! - `agent`, `enrollment`, `operator`: the services.
+//! A connection passes through `listener` (TLS handshake), `connection` (identity), `http2` and `authorize` (the table of roles).
 
 mod agent;
 pub mod authorize;
@@ -50,25 +48,25 @@ use tonic::service::Routes;
 use tower::Layer;
 pub use transfers::Transfers;
 
-/// Connections end after this long, so that no connection outlives by much what its certificate was checked against.
+/// The maximum age of a connection, which bounds how stale its certificate check can be.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(3600);
 const MUTUAL: Terms = Terms {
     age: MAX_AGE,
     grace: Duration::from_secs(60),
-    // Uploads fill a link with some milliseconds of delay.
+    // Large enough for uploads to saturate a link with a few milliseconds of latency.
     window: 1024 * 1024,
 };
-/// An enrolment is one small call.
+/// An enrollment is one small call.
 const ENROLLMENT: Terms = Terms {
     age: Duration::from_secs(30),
     grace: Duration::from_secs(5),
     window: 64 * 1024,
 };
 
-/// A page is about 1 MiB, but older command lines ask for all at once. Only what we say ourselves is bounded by it.
+/// The limit on responses only. A page is about 1 MiB, but older clients request everything at once.
 const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
 
-/// What the services work with.
+/// The components that the services share.
 #[derive(Clone)]
 pub struct Parts {
     pub store: Arc<Store>,
@@ -77,15 +75,15 @@ pub struct Parts {
     pub artifacts: Arc<Artifacts>,
     pub engine: Arc<dyn EngineApi>,
     pub tenure: Arc<Tenure>,
-    /// What a backup holds beside the records.
+    /// The configuration and CA, for backups.
     pub place: Arc<Place>,
     pub transfers: Arc<Transfers>,
-    /// Where agents reach this coordinator, the preferred address first.
+    /// The addresses at which agents reach this coordinator, the preferred one first.
     pub addresses: Vec<Address>,
 }
 
-/// For calls that commit and then act on it: a caller that leaves would end them in between, and an identity that is revoked on disk
-/// would still be let in.
+/// Runs a call to completion even if the client disconnects. A call that commits and then acts must not be cancelled in between, or an
+/// identity that is revoked on disk would still be accepted.
 async fn to_the_end<T: Send + 'static>(
     call: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> Result<T, Problem> {
@@ -93,8 +91,8 @@ async fn to_the_end<T: Send + 'static>(
     ended.unwrap_or_else(|error| Err(Problem::new("internal", error.to_string())))
 }
 
-/// Serves agents and operators until `shutdown`, then until the calls under way have ended. Operators, whose calls may take
-/// a second of a processor, are served on `operators`.
+/// Serves agents and operators until `shutdown`, then waits for running calls. Operator calls can take a second of CPU time, so they run on
+/// the `operators` runtime.
 pub async fn serve_mutual(
     parts: Parts,
     listener: TcpListener,
@@ -121,7 +119,7 @@ pub async fn serve_mutual(
     http2::serve(incoming, authorize.layer(routes), MUTUAL, shutdown).await;
 }
 
-/// Serves machines without a certificate.
+/// Serves machines that have no certificate yet.
 pub async fn serve_enrollment(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
     let authority = Arc::clone(&parts.authority);
     let config = move || authority.enroll_config();

@@ -1,5 +1,5 @@
-//! The agents that are connected now, and what each said last. Nodes go by name here: names are unique among
-//! the nodes that are not revoked, and a name's newer session ends its older one.
+//! Tracks the connected agents and their latest reports. Sessions are keyed by node name, which is unique among the nodes that are not
+//! revoked. A newer session replaces an older one.
 
 mod event;
 mod lines;
@@ -29,13 +29,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// Messages that wait for one agent. An agent runs a few orders at a time, so more means that it does not read.
+/// The capacity of one agent's queue. An agent runs only a few orders at a time, so a full queue means that it is not reading.
 const OUTBOX: usize = 64;
-/// Agents that two processors let in each millisecond: all are asked to spread over the time that this takes.
+/// The number of agents that two CPUs accept per millisecond. Agents are asked to spread their reconnects accordingly.
 const RETURN_PER_MS: u32 = 2;
-/// Events that wait for the engine. Beyond it sessions wait, and so do their agents.
+/// The capacity of the engine's event queue. When it is full, sessions and their agents wait.
 const EVENTS: usize = 4096;
-/// Of a line of progress with its order's id. Agents cut their lines far below it.
+/// The size limit of a progress message. Agents truncate their lines far below it.
 const PROGRESS_BYTES: usize = 8 * 1024;
 
 pub struct Sessions {
@@ -44,7 +44,7 @@ pub struct Sessions {
     next: AtomicU64,
 }
 
-/// Messages are boxed because a channel allots room for many of its items ahead, once for each agent.
+/// Messages are boxed because each agent's channel preallocates room for many items.
 pub type Outbox = mpsc::Receiver<Box<CoordinatorMessage>>;
 pub type OutboxSender = mpsc::Sender<Box<CoordinatorMessage>>;
 
@@ -63,10 +63,10 @@ struct Live {
     number: u64,
     outbox: OutboxSender,
     ended: CancellationToken,
-    /// Whether its cluster has ever given the node the duty to stop its pods when nobody hears it. None: that has not been said in
-    /// this session, and there may be one from before.
+    /// Whether the node was ever told to stop its pods when it is isolated. `None` if this session has not said yet, so an earlier
+    /// instruction may still apply.
     duty: Option<bool>,
-    /// It was told to report more often than anybody does at rest, or to look at somebody: that it has looked again is news too.
+    /// The node was told to report faster than the idle rate or to probe a suspect, so even an unchanged report wakes the engine.
     awaited: bool,
     /// Log queries without a reply, by their IDs.
     log_queries: HashMap<u64, oneshot::Sender<LogReply>>,
@@ -85,13 +85,13 @@ pub struct Session {
 pub enum SendError {
     #[error("the node is not connected")]
     NotConnected,
-    /// The agent does not read; its session is left to the keep-alive.
-    #[error("too many messages wait for the node")]
+    /// The agent is not reading. The keep-alive will end its session.
+    #[error("the node's message queue is full")]
     Full,
 }
 
 impl Sessions {
-    /// The receiver is the engine's.
+    /// Also returns the event receiver for the engine.
     pub fn new() -> (Self, mpsc::Receiver<Event>) {
         let (events, receiver) = mpsc::channel(EVENTS);
         let sessions = Sessions {
@@ -102,7 +102,8 @@ impl Sessions {
         (sessions, receiver)
     }
 
-    /// Starts a session and ends an older one of the same name. None: the node begins more of them than the engine takes note of.
+    /// Starts a session and ends an older one of the same name. Returns `None` if the node opens sessions faster than the engine processes
+    /// them.
     pub async fn open(
         &self,
         node: Node,
@@ -135,7 +136,7 @@ impl Sessions {
             let slot = Slot {
                 view,
                 live: Some(live),
-                // Of orders that go on across sessions.
+                // Orders keep running across sessions.
                 heard: heard.unwrap_or_default(),
                 quota: session.quota.clone(),
             };
@@ -149,7 +150,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// Ends a session, unless a newer one has taken its place. `clean`: the agent said goodbye.
+    /// Ends a session, unless a newer one has replaced it. `clean` means that the agent said goodbye.
     pub async fn close(&self, session: &Session, clean: bool) {
         let was_current = self.with_current(session, |slot| {
             slot.live = None;
@@ -165,7 +166,8 @@ impl Sessions {
         self.with_current(session, |slot| slot.view.heard());
     }
 
-    /// Returns whether the node waits for an answer. Each costs as much as the heartbeat, and members say thousands of them a second.
+    /// Returns whether the node needs a reply. Replies are skipped where possible, because each costs as much as a heartbeat and thousands
+    /// arrive per second.
     pub fn heartbeat(&self, session: &Session, unix_ms: i64) -> bool {
         let awaited = self.with_current(session, |slot| {
             slot.view.clock(unix_ms);
@@ -174,8 +176,8 @@ impl Sessions {
         awaited == Some(true)
     }
 
-    /// Keeps the report; the event only says that there is a new one, and may be dropped when the engine is behind. At rest one that
-    /// says what was known wakes nobody: it is seen with the next look.
+    /// Stores the report and notifies the engine, unless its queue is full. An idle node's unchanged report causes no event; the next round
+    /// reads it.
     pub fn report(&self, session: &Session, report: NodeReport) {
         let counts = self.with_current(session, |slot| {
             slot.view.observed(report) || slot.live.as_ref().is_some_and(|it| it.awaited)
@@ -186,7 +188,7 @@ impl Sessions {
         }
     }
 
-    /// Passes a line on, unless it was; it may be lost when the engine is behind.
+    /// Forwards a progress line unless it is a duplicate. The line is dropped if the engine's queue is full.
     pub fn progress(&self, session: &Session, progress: OrderProgress) {
         if progress.encoded_len() > PROGRESS_BYTES {
             return;
@@ -198,17 +200,17 @@ impl Sessions {
         }
     }
 
-    /// Passes a result on, unless too many of this node wait: its agent tells again what is not acknowledged, and a secret is
-    /// asked for again. To wait for room would keep its heartbeats from being heard.
+    /// Forwards a result, or drops it if the node has exhausted its quota. The agent resends unacknowledged results, and secrets are
+    /// requested again. Waiting for quota would block the node's heartbeats.
     pub async fn done(&self, session: &Session, done: Box<OrderDone>) {
         let (node, bytes) = (session.node.clone(), done.encoded_len());
         let sealed = Sealed(Zeroizing::new(done.sealed));
         let Some(result) = done.result.map(Box::new) else {
-            return tracing::warn!(node = node.name, "a result without content");
+            return tracing::warn!(node = node.name, "ignored an empty order result");
         };
         self.with_current(session, |slot| slot.heard.forget(&result.id));
         let Some(share) = session.quota.take(bytes) else {
-            return tracing::debug!(node = node.name, "a result has to be told again");
+            return tracing::debug!(node = node.name, "dropped a result over quota; the agent will resend it");
         };
         let event = Event::Done {
             node,
@@ -221,19 +223,19 @@ impl Sessions {
         self.tell(event).await;
     }
 
-    /// For events that must arrive; waits while the engine is behind.
+    /// Sends an event that must not be lost. Waits while the engine's queue is full.
     async fn tell(&self, event: Event) {
-        // Without an engine (it has ended first) nobody is left to tell.
+        // This fails only if the engine has already stopped.
         let _ = self.events.send(event).await;
     }
 
-    /// Hands a message to a node's session; never waits.
+    /// Queues a message for a node without waiting.
     pub fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), SendError> {
         let mut nodes = self.lock();
         let live = nodes.get_mut(name).and_then(|slot| slot.live.as_mut());
         let live = live.ok_or(SendError::NotConnected)?;
         let (duty, awaited) = match &message.message {
-            // Every session begins so, and each of thousands would answer it with a report.
+            // Every session starts at this pace. Sending it would make each of thousands of agents reply with a report.
             Some(coordinator_message::Message::Pace(pace))
                 if live.duty.is_none() && *pace == at_rest() =>
             {
@@ -260,12 +262,12 @@ impl Sessions {
         self.look(name, NodeView::clone)
     }
 
-    /// At a node's view, without a copy of it.
+    /// Reads a node's view without cloning it.
     pub fn look<T>(&self, name: &str, look: impl FnOnce(&NodeView) -> T) -> Option<T> {
         self.lock().get(name).map(|slot| look(&slot.view))
     }
 
-    /// How many are connected, and what each node has reported last.
+    /// Returns the number of connected nodes and each node's latest report.
     pub fn reports(&self) -> (usize, Vec<(String, Arc<NodeReport>)>) {
         let nodes = self.lock();
         let connected = nodes.values().filter(|slot| slot.view.connected).count();
@@ -276,12 +278,12 @@ impl Sessions {
         (connected, nodes.iter().filter_map(reported).collect())
     }
 
-    /// Events that wait for the engine.
+    /// The length of the engine's event queue.
     pub fn events_waiting(&self) -> usize {
         self.events.max_capacity() - self.events.capacity()
     }
 
-    /// Messages that wait for agents, of all together.
+    /// The total length of the agents' queues.
     pub fn messages_waiting(&self) -> usize {
         let nodes = self.lock();
         let live = nodes.values().filter_map(|slot| slot.live.as_ref());
@@ -289,7 +291,7 @@ impl Sessions {
             .sum()
     }
 
-    /// Ends the session of a revoked identity and forgets what it said.
+    /// Ends the session of a revoked identity and drops its report.
     pub async fn revoke(&self, node: &Node, reason: &str) {
         let slot = {
             let mut nodes = self.lock();
@@ -306,7 +308,7 @@ impl Sessions {
         }
     }
 
-    /// Says goodbye to all and ends their sessions: the coordinator stops. They come back one after the other.
+    /// Ends all sessions with a goodbye that asks the agents to spread out their reconnects.
     pub fn end_all(&self, reason: &str) {
         let mut nodes = self.lock();
         let live = nodes.values().filter(|slot| slot.live.is_some()).count();
@@ -339,7 +341,7 @@ impl Sessions {
     }
 }
 
-/// The pace of an agent that was told none.
+/// An agent's default pace.
 pub fn at_rest() -> Pace {
     Pace {
         report_ms: REPORT_AT_REST_MS,
@@ -347,11 +349,11 @@ pub fn at_rest() -> Pace {
     }
 }
 
-/// What agents of a superseded coordinator are told.
+/// The goodbye reason of a superseded coordinator.
 pub const SUPERSEDED: &str = "there is a newer coordinator";
 
 impl NodeView {
-    /// Whether it has a session and was heard of lately.
+    /// Whether the node is connected and was heard from recently.
     pub fn is_alive(&self, now: Instant) -> bool {
         let silence = now.saturating_duration_since(self.last_heard);
         self.connected && silence.as_secs() < quorate_proto::limits::LOST_AFTER_SECONDS

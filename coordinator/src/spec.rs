@@ -1,13 +1,7 @@
-//! The cluster file: what the operator wants.
+//! The cluster file, which describes the desired state of a cluster.
 //!
-//! - [`file`]: the YAML as written, with unknown fields refused; [`address`]: hosts and ports.
-//! - [`resolve`]: checks it as a whole and fills in defaults; every mistake is reported, not just the first.
-//! - [`snapshots`]: how often etcd is saved; [`dead_nodes`]: what is done about dead nodes; [`storage`]: who is asked before one is taken
-//!   down; [`orphans`]: when something counts as nobody's; [`proof`]: how long a
-//!   foreign load balancer is tried; [`subnets`]: the networks of pods and services.
-//! - [`images`]: what add-ons run; [`addon_subnets`]: the pod subnets in them.
-//! - [`kubeadm`]: the user's kubeadm documents; [`settings`]: what is applied only when a node joins.
-//! - [`compare`]: what a new file may change of the one in force.
+//! [`file`] parses the YAML, [`resolve`] validates it and fills in defaults, and [`compare`] decides which changes `apply` accepts. The
+//! other modules each handle one section or kind of value.
 
 pub mod addon_subnets;
 pub mod address;

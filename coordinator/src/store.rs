@@ -1,15 +1,12 @@
-//! The coordinator's durable state: typed records in memory, every change on disk before it is acknowledged.
+//! The coordinator's durable state. Typed records are held in memory, and every change is on disk before it is acknowledged or visible.
 //!
 //! ```text
-//!   read, scan ──> records in memory <── published after ──┐
-//!   commit ──> bounded queue ──> one writer thread ──> one group: a line of the tail, one sync ──> checkpoint: sled
+//! read, scan ──> records in memory <── published after ──┐
+//! commit ──> bounded queue ──> one writer thread ──> group commit: one WAL line, one sync ──> checkpoint: sled
 //! ```
 //!
-//! - [`Key`], [`Prefix`], [`Transaction`]: what callers use. Reads see only what is durable.
-//! - [`Held`]: records that are read again and again.
-//! - `tail`: the write-ahead log; `disk`: sled behind the recipe that makes it safe; `checkpoint`: from the one to the other;
-//!   `export`: the second copy, which sled is rebuilt from;
-//!   `recovery`: what happens at open; `durable`: these together; `simulated`: a disk for simulations.
+//! Callers use [`Key`], [`Prefix`], [`Transaction`] and [`RecordCache`]. `checkpoint` copies the write-ahead log (`wal`) into sled
+//! (`disk`), `export` keeps a second copy, and `recovery` rebuilds sled from these.
 
 mod checkpoint;
 mod copy;
@@ -50,11 +47,11 @@ use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 use writer::{Backend, Job, Memory};
 
-/// Transactions that wait for the writer. Callers beyond it wait too, which bounds memory when the disk stalls.
+/// The capacity of the writer's queue. Further callers wait, which bounds memory when the disk stalls.
 const QUEUE: usize = 4096;
-/// More at a time would not be read.
+/// Nobody would read more.
 const MAX_NOTICES: usize = 20;
-/// Lines of the audit trail that are kept; the oldest go first.
+/// The number of audit entries kept. The oldest are deleted first.
 pub const AUDIT_KEPT: usize = 20_000;
 /// Finished operations that are kept, for `quorate operations`.
 pub const FINISHED_OPERATIONS_KEPT: usize = 500;
@@ -73,7 +70,7 @@ async fn written(answer: Answer) -> Result<Revision, StoreError> {
     answer.await.map_err(|_| StoreError::Closed)?
 }
 
-/// Virtual time stands still while a blocking task runs. Otherwise it would run ahead of the writer, which lives in real time.
+/// In tests, wait in a blocking task, which pauses virtual time. Otherwise it would run ahead of the writer, which uses real time.
 #[cfg(test)]
 async fn written(answer: Answer) -> Result<Revision, StoreError> {
     let waiting = tokio::task::spawn_blocking(move || answer.blocking_recv());
@@ -94,8 +91,8 @@ pub(crate) struct Shared {
 }
 
 impl Store {
-    /// Opens or makes the store in this folder, which no other process may have open. A damaged database is restored
-    /// from its newest export, which [`Store::notices`] then tells.
+    /// Opens or creates the store and locks its directory. A corrupt database is restored from the newest export, and [`Store::notices`]
+    /// reports that.
     pub fn open(folder: &Path) -> Result<Self, StoreError> {
         let places = Places {
             folder: folder.to_owned(),
@@ -105,12 +102,12 @@ impl Store {
         Ok(Store::start(durable, records, notices))
     }
 
-    /// Lives as long as the process: for tests and simulations.
+    /// A store without persistence, for tests and simulations.
     pub fn in_memory() -> Self {
         Store::start(Memory, Records::default(), Vec::new())
     }
 
-    /// On a disk that a simulation drives, in the virtual time of the runtime that this is called in.
+    /// A store on a simulated disk, which runs in the virtual time of the current runtime.
     pub fn simulated(disk: &Arc<SimulatedDisk>) -> Self {
         let (number, records) = disk.open();
         let shared = Arc::new(Shared {
@@ -152,7 +149,7 @@ impl Store {
         Ok(self.entry(key)?.map(|entry| entry.value))
     }
 
-    /// With the revision that wrote it.
+    /// Reads a value and the revision that wrote it.
     pub fn entry<T: DeserializeOwned>(&self, key: &Key) -> Result<Option<Entry<T>>, StoreError> {
         let record = self.shared.records(|records| records.get(key.as_str()));
         record
@@ -160,13 +157,13 @@ impl Store {
             .transpose()
     }
 
-    /// Which transaction wrote it last; none if it is not there.
+    /// The revision that last wrote the key, if it exists.
     pub fn revision_of(&self, key: &Key) -> Option<Revision> {
         let record = self.shared.records(|records| records.get(key.as_str()));
         record.map(|record| record.revision)
     }
 
-    /// What there is below a prefix and which transaction wrote it last, without reading it.
+    /// Lists the keys under a prefix with their revisions, without decoding the values.
     pub fn revisions(&self, prefix: &Prefix) -> Vec<(String, Revision)> {
         self.shared.records(|records| {
             let found = records.range(prefix.as_str());
@@ -176,7 +173,7 @@ impl Store {
         })
     }
 
-    /// In the order of the keys; each with what its key adds to the prefix.
+    /// Returns the records in key order, each with the key suffix after the prefix.
     pub fn scan<T: DeserializeOwned>(
         &self,
         prefix: &Prefix,
@@ -201,8 +198,7 @@ impl Store {
             .collect()
     }
 
-    /// What is to be deleted so that only the newest `kept` of those that `ended` remain; the others always stay. For
-    /// keys that sort by age, such as operations'. Returns what the keys add to the prefix.
+    /// Returns the key suffixes to delete so that only the newest `kept` records for which `ended` holds remain. The keys must sort by age.
     pub fn surplus<T: DeserializeOwned>(
         &self,
         prefix: &Prefix,
@@ -219,7 +215,7 @@ impl Store {
         Ok(over)
     }
 
-    /// The newest lines of the audit trail, newest first, with their sequence numbers.
+    /// The latest audit entries with their sequence numbers, newest first.
     pub fn audit(&self, limit: usize) -> Result<Vec<(u64, AuditRecord)>, StoreError> {
         let prefix = Prefix::all(Kind::Audit);
         let found = self
@@ -234,24 +230,23 @@ impl Store {
             .collect()
     }
 
-    /// Grows whenever a record of this kind is written: whoever has seen this number has seen them all.
+    /// A counter that increases whenever a record of this kind is written.
     pub fn changes(&self, kind: Kind) -> u64 {
         self.shared.records(|records| records.changes(kind.word()))
     }
 
-    /// Of the newest durable change.
+    /// The revision of the newest durable change.
     pub fn revision(&self) -> Revision {
         self.shared.records(|records| records.revision)
     }
 
-    /// Returns once all of it is on disk; nothing of it is written after an error, except that after
-    /// [`StoreError::Io`] and [`StoreError::NoSpace`] the outcome may be either.
-    /// Dropping the future does not take the transaction back.
+    /// Returns once the transaction is on disk. After an error nothing is written, except that the outcome is unknown after
+    /// [`StoreError::Io`] and [`StoreError::NoSpace`]. Dropping the future does not cancel the transaction.
     pub async fn commit(&self, transaction: Transaction) -> Result<Revision, StoreError> {
         self.submit(transaction).await?.await
     }
 
-    /// The two halves of [`Store::commit`]: it is in the queue when this returns, and on disk when what this returns does.
+    /// Queues the transaction and returns a future that resolves once it is on disk.
     pub async fn submit(
         &self,
         transaction: Transaction,
@@ -269,7 +264,7 @@ impl Store {
         })
     }
 
-    /// Transactions that wait for the writer.
+    /// The length of the writer's queue.
     pub fn waiting(&self) -> usize {
         self.queue.max_capacity() - self.queue.capacity()
     }
@@ -283,13 +278,13 @@ impl Store {
         answer.blocking_recv().map_err(|_| StoreError::Closed)?
     }
 
-    /// What an operator has to know of the store, for `quorate status`: a restore above all.
+    /// Warnings for `quorate status`, such as a restore after corruption.
     pub fn notices(&self) -> Vec<String> {
         let notices = self.shared.notices.read();
         notices.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Adds one, once.
+    /// Adds a notice unless it is a duplicate.
     pub fn notice(&self, text: String) {
         let mut notices = self
             .shared
@@ -301,7 +296,7 @@ impl Store {
         }
     }
 
-    /// Writes what is queued and ends the writer. Further commits fail.
+    /// Writes the queued transactions and stops the writer. Further commits fail.
     pub async fn close(&self) {
         if self.queue.send(Job::Close).await.is_ok() {
             self.queue.closed().await;
@@ -319,7 +314,7 @@ impl Drop for Store {
         let Some(writer) = writer.take() else {
             return;
         };
-        // Nobody else can send now, so a full queue only means that the writer is still busy with what was sent.
+        // There are no other senders now, so a full queue will drain.
         let mut close = Job::Close;
         while let Err(mpsc::error::TrySendError::Full(again)) = self.queue.try_send(close) {
             close = again;

@@ -1,8 +1,8 @@
-//! Which coordinator is the one: the epoch of this run, and what is known of a newer one.
+//! The coordinator's epoch, which fences a superseded coordinator.
 //!
-//! A coordinator that was restored from a backup has a higher tenure than the one that the backup was taken from. Agents
-//! that have heard the newer one refuse the older one, and tell it so with a proof that only a holder of the authority's
-//! key can make: a single node cannot talk a coordinator out of its office. What was superseded stays so after a restart.
+//! A coordinator restored from a backup has a higher epoch than the original. Agents that have seen the newer epoch reject the older
+//! coordinator, and show it a proof that only a holder of the CA key can create, so a single node cannot depose a coordinator. A superseded
+//! coordinator stays superseded after a restart.
 
 pub mod machine;
 
@@ -22,18 +22,18 @@ pub struct Tenure {
     newer: watch::Sender<Option<u64>>,
 }
 
-/// When this state was last restored from a backup; Unix seconds.
+/// The key of the time of the last restore, in Unix seconds.
 pub fn restored_key() -> Key {
     Key::meta("restored")
 }
 
-/// The epoch of the newer coordinator.
+/// The key of the newer coordinator's epoch.
 pub fn superseded_key() -> Key {
     Key::meta("superseded")
 }
 
 impl Tenure {
-    /// Durably begins a run: its epoch is higher than that of any earlier one.
+    /// Stores a new epoch that is higher than that of any earlier run.
     pub async fn begin(store: Arc<Store>, authority: Arc<Authority>) -> Result<Self, Problem> {
         machine::claim(&store).await?;
         let epoch = next_epoch(&store).await?;
@@ -54,23 +54,23 @@ impl Tenure {
         self.epoch
     }
 
-    /// For the welcome.
+    /// The proof of this epoch, which is sent in the welcome.
     pub fn proof(&self) -> Vec<u8> {
         self.authority.seal(PURPOSE, &self.epoch.to_be_bytes())
     }
 
-    /// None while this coordinator is the one.
+    /// The epoch of the coordinator that superseded this one, if any.
     pub fn newer(&self) -> Option<u64> {
         *self.newer.borrow()
     }
 
-    /// Returns once another one is.
+    /// Waits until this coordinator is superseded.
     pub async fn superseded(&self) {
-        // The sender is this very object: it is not gone.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.newer.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// What an agent's hello says of the highest epoch that it has seen. Returns whether that is a newer coordinator's.
+    /// Handles the highest epoch that an agent reports in its hello. Returns whether it belongs to a newer coordinator.
     pub async fn heard(&self, node: &str, epoch: u64, proof: &[u8]) -> bool {
         if epoch <= self.epoch {
             return false;
@@ -83,11 +83,10 @@ impl Tenure {
                 node,
                 theirs = epoch,
                 ours = self.epoch,
-                "an epoch without proof"
+                "an agent reported a newer epoch without a valid proof"
             );
             self.store.notice(format!(
-                "{node} claims to obey a newer coordinator (epoch {epoch}, ours is {}) and has no proof of it: it takes no order \
-                 of this one. If it is to belong here, enrol it again: quorate-agent enroll --force TOKEN",
+                "{node} claims to follow a newer coordinator (epoch {epoch}, ours is {}) without a valid proof, and rejects this coordinator's orders. If it belongs here, enroll it again: quorate-agent enroll --force TOKEN",
                 self.epoch
             ));
             return false;
@@ -96,11 +95,11 @@ impl Tenure {
             let record = Transaction::new().put(superseded_key(), &epoch).audit(
                 "agents",
                 "superseded",
-                format!("{node} obeys epoch {epoch}, ours is {}", self.epoch),
+                format!("{node} follows epoch {epoch}, ours is {}", self.epoch),
             );
-            // Not stored: then the next hello after a restart says it again.
+            // If this fails, the first hello after a restart reports the epoch again.
             if let Err(error) = self.store.commit(record).await {
-                tracing::error!(%error, "that a newer coordinator was heard of is not on disk");
+                tracing::error!(%error, "cannot store the epoch of the newer coordinator");
             }
             self.tell(epoch);
             self.newer.send_replace(Some(epoch));
@@ -112,17 +111,16 @@ impl Tenure {
         tracing::error!(
             newer,
             ours = self.epoch,
-            "agents obey a newer coordinator: this one is read-only from now on"
+            "agents follow a newer coordinator: this one is now read-only"
         );
         self.store.notice(format!(
-            "SUPERSEDED: agents obey a newer coordinator (epoch {newer}, ours is {}), so this one is read-only and orders \
-             nothing. {}",
+            "SUPERSEDED: agents follow a newer coordinator (epoch {newer}, ours is {}), so this one is read-only and sends no orders. {}",
             self.epoch,
             what_next()
         ));
     }
 
-    /// Why a change is not made here.
+    /// The error for write requests, if this coordinator is superseded.
     pub fn refusal(&self) -> Option<Problem> {
         self.newer().map(|newer| {
             Problem::new(
@@ -130,7 +128,7 @@ impl Tenure {
                 "this coordinator was superseded and is read-only",
             )
             .because(format!(
-                "agents obey a newer one: it was restored from a backup of this one (epoch {newer}, ours is {})",
+                "agents follow a newer coordinator that was restored from a backup of this one (epoch {newer}, ours is {})",
                 self.epoch
             ))
             .next(what_next())
@@ -139,12 +137,10 @@ impl Tenure {
 }
 
 fn what_next() -> &'static str {
-    "Use the newer one and stop this one: systemctl disable --now quorate-coordinator. If this is the one to keep, stop the \
-     other, then here: quorate backup --offline FILE; quorate restore --force FILE"
+    "Use the newer coordinator and stop this one: systemctl disable --now quorate-coordinator. To keep this one instead, stop the other, then run here: quorate backup --offline FILE; quorate restore --force FILE"
 }
 
-/// The clock is part of it, so that a copy of the state that was put back by hand does not go back to an epoch that was
-/// used before.
+/// The epoch includes the time, so that a state directory restored by hand does not reuse an earlier epoch.
 async fn next_epoch(store: &Store) -> Result<u64, StoreError> {
     let key = Key::meta("epoch");
     let last: u64 = store.read(&key)?.unwrap_or_default();
@@ -198,7 +194,7 @@ mod tests {
         let first = bench.begin().await.epoch();
         let second = bench.begin().await.epoch();
         assert!(first < second);
-        // A clock that went back, or a state that another machine had used.
+        // Simulate a clock that went back, or state from another machine.
         let far = second + 1_000_000_000;
         bench.put(Key::meta("epoch"), far).await;
         assert_eq!(bench.begin().await.epoch(), far + 1);
@@ -238,7 +234,7 @@ mod tests {
         assert!(tenure.heard("n1", newer, &seal(newer)).await);
         tenure.superseded().await;
         assert_eq!(tenure.refusal().unwrap().code, "refused-superseded");
-        // A start raises the epoch, and still is not what agents obey.
+        // A restart raises the epoch, but the coordinator stays superseded.
         let again = bench.begin().await;
         assert_eq!(again.newer(), Some(newer));
         let notices = bench.store.notices();

@@ -1,17 +1,18 @@
-//! For machines of which architecture an artifact is good, by Debian's names.
+//! The CPU architectures that an artifact supports, by their Debian names.
 
 use quorate_proto::v1::ArtifactRef;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Between several, which only an image archive has.
+/// Only an image archive can list several architectures.
 const BETWEEN: &str = ", ";
-/// Of a program's header: where it says the machine, in two bytes.
+/// The position of `e_machine` in an ELF header.
 const MACHINE: Range<usize> = 18..20;
-/// So much of a program tells it.
+/// The number of bytes needed to detect a binary's architecture.
 pub const HEADER: usize = MACHINE.end;
 
-/// Whether a machine can use it. Where nothing is known, as of programs and images that an earlier release took in, anything is good.
+/// Whether a machine can use the artifact. An unknown architecture matches any, because earlier releases did not record one for binaries
+/// and images.
 pub fn suits(artifact: &ArtifactRef, architecture: &str) -> bool {
     let wanted = debian(architecture);
     let own = artifact.architecture.as_str();
@@ -20,7 +21,7 @@ pub fn suits(artifact: &ArtifactRef, architecture: &str) -> bool {
         || own.split(BETWEEN).any(|one| one == "all" || one == wanted)
 }
 
-/// From the kernel's name, if it is one.
+/// Translates a kernel architecture name to Debian's.
 fn debian(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
@@ -29,9 +30,9 @@ fn debian(name: &str) -> &str {
     }
 }
 
-/// Of an ELF program; nothing where quorate does not know its number.
+/// The architecture of an ELF binary, or empty if it is unknown.
 pub fn of_program(header: &[u8]) -> String {
-    // Both have the lower byte first.
+    // Both architectures are little-endian.
     let name = match header.get(MACHINE) {
         Some([62, 0]) => "amd64",
         Some([183, 0]) => "arm64",
@@ -40,7 +41,6 @@ pub fn of_program(header: &[u8]) -> String {
     name.to_owned()
 }
 
-/// Of an archive whose images are for these.
 pub fn of_images(all: BTreeSet<String>) -> String {
     Vec::from_iter(all).join(BETWEEN)
 }

@@ -1,4 +1,4 @@
-//! What a file is, found out on the machine that adds it.
+//! Inspects a file on the machine that uploads it, to build its artifact metadata.
 
 use super::architecture::{self, HEADER};
 use super::images;
@@ -10,17 +10,16 @@ use std::io::Read;
 use std::path::Path;
 use std::process::Command;
 
-/// Bytes that are hashed at a time.
 const BLOCK: usize = 1024 * 1024;
 const ELF: [u8; 4] = *b"\x7fELF";
 
-/// Reads the whole file once, for its digest. Blocks.
+/// Blocks while it reads the whole file to compute the digest.
 pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     let name = path
         .file_name()
         .and_then(|name| name.to_str())
         .ok_or_else(|| {
-            Problem::new("invalid-artifact", "the file has no usable name").at(show(path))
+            Problem::new("invalid-artifact", "the file name is missing or not valid UTF-8").at(show(path))
         })?;
     let (digest, size, start) = digest(path)?;
     let base = ArtifactRef {
@@ -51,19 +50,19 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     } else {
         Err(Problem::new(
             "invalid-artifact",
-            "this file is of no kind that nodes can use",
+            "unsupported artifact type",
         )
         .at(show(path))
         .next(
-            "add .deb packages, image archives (.tar, .tar.gz), programs (ELF) or .yaml manifests",
+            "add .deb packages, image archives (.tar, .tar.gz), ELF binaries or .yaml manifests",
         ))
     }
 }
 
-/// A program that tells nothing within so many seconds is of another architecture, or broken.
+/// A binary that prints no version within this time is broken or built for another architecture.
 const TELL_SECONDS: &str = "10";
 
-/// Kubernetes' programs say their version themselves: nothing else tells the files of two releases apart.
+/// Runs a Kubernetes binary to get its version, because nothing else distinguishes the files of two releases.
 fn program_version(path: &Path, name: &str) -> String {
     let arguments: &[&str] = match name {
         "kubeadm" => &["version", "--output", "short"],
@@ -84,7 +83,7 @@ fn program_version(path: &Path, name: &str) -> String {
         .unwrap_or_default()
 }
 
-/// "v1.33.13", "Kubernetes v1.33.13", or "Client Version: v1.33.13" with more lines.
+/// Parses "v1.33.13", "Kubernetes v1.33.13", or "Client Version: v1.33.13" followed by more lines.
 fn version_in(text: &str) -> Option<String> {
     text.split_whitespace()
         .filter_map(|word| word.strip_prefix('v'))
@@ -99,7 +98,7 @@ fn with_kind(artifact: ArtifactRef, kind: ArtifactKind) -> ArtifactRef {
     }
 }
 
-/// With the size, and the first bytes, which tell a program.
+/// Returns the digest, the size, and the first bytes, which identify an ELF binary.
 fn digest(path: &Path) -> Result<(String, u64, Vec<u8>), Problem> {
     let fail = |error: std::io::Error| {
         Problem::new("file", format!("cannot read a file: {error}")).at(show(path))
@@ -129,7 +128,7 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
             .at(show(path))
             .because(cause)
     };
-    // Absolute, so that no file name can pass for an option.
+    // An absolute path cannot be mistaken for an option.
     let absolute = path
         .canonicalize()
         .map_err(|error| fail(error.to_string()))?;
@@ -155,7 +154,7 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
     let (name, version) = (get("Package"), get("Version"));
     if name.is_empty() || version.is_empty() {
         return Err(fail(
-            "its control file names no package or version".to_owned(),
+            "its control file has no Package or Version field".to_owned(),
         ));
     }
     let depends: Vec<String> = [get("Pre-Depends"), get("Depends")]
@@ -172,7 +171,7 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
     })
 }
 
-/// "Field: value" lines; a line that starts with a blank goes on with the field before it.
+/// Parses "Field: value" lines. A line that starts with whitespace continues the previous field.
 fn control_fields(text: &str) -> BTreeMap<String, String> {
     let mut fields: BTreeMap<String, String> = BTreeMap::new();
     let mut current = None;
@@ -232,7 +231,7 @@ mod tests {
     #[test]
     fn programs_say_their_machine() {
         let folder = tempfile::tempdir().unwrap();
-        // A header up to there, of 64 bits and with the lower byte first.
+        // The start of a 64-bit little-endian ELF header.
         let header = |machine: u8| {
             let mut header = b"\x7fELF\x02\x01\x01".to_vec();
             header.resize(16, 0);
@@ -301,7 +300,7 @@ mod tests {
     proptest::proptest! {
         #![proptest_config(crate::fuzz::config())]
 
-        /// Of packages that somebody else has built. A field is one line, whatever it was made of.
+        /// Control files are third-party input. A parsed field never contains a newline.
         #[test]
         fn fuzz_control_fields(text in crate::fuzz::damaged_text(&[
             "Package: demo\nVersion: 1:2.0-1\nDepends: libc6 (>= 2.34),\n iptables | nftables\nProvides: example\n",

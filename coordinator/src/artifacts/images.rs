@@ -1,4 +1,4 @@
-//! What an image archive holds: tags, from Docker's manifest.json or an OCI index.json, and for which machines. Nothing is unpacked.
+//! Reads the tags (from Docker's manifest.json or an OCI index.json) and architectures of an image archive without unpacking it.
 
 use crate::spec::images::full_name;
 use flate2::read::MultiGzDecoder;
@@ -10,26 +10,26 @@ use std::fs::File;
 use std::io::{BufReader, Read, Seek};
 use std::path::Path;
 
-/// Far above the index of any image archive.
+/// Far larger than the index of any real image archive.
 const MAX_INDEX: u64 = 4 * 1024 * 1024;
-/// Far above the number of files in one; layers are single files.
+/// Far more than a real archive has, because each layer is a single file.
 const MAX_ENTRIES: usize = 100_000;
-/// What images say that are no images, but statements about one.
+/// The architecture of attestation manifests, which are not runnable images.
 const NO_MACHINE: &str = "unknown";
 
 #[derive(Debug, Default)]
 pub struct Images {
     pub tags: BTreeSet<String>,
-    /// By Go's names, which are Debian's for all that quorate runs on.
+    /// Go's architecture names, which equal Debian's on all supported architectures.
     pub architectures: BTreeSet<String>,
 }
 
 pub fn look(path: &Path) -> Result<Images, Problem> {
     let fail = |cause: String| {
-        Problem::new("invalid-artifact", "this is no image archive")
+        Problem::new("invalid-artifact", "the file is not an image archive")
             .at(path.display().to_string())
             .because(cause)
-            .next("make one with `ctr images export` or `docker save`")
+            .next("create one with `ctr images export` or `docker save`")
     };
     let mut file = File::open(path).map_err(|error| fail(error.to_string()))?;
     let mut magic = [0; 2];
@@ -43,7 +43,7 @@ pub fn look(path: &Path) -> Result<Images, Problem> {
     };
     let images = found.map_err(fail)?;
     if images.tags.is_empty() {
-        return Err(fail("it names no image".to_owned()));
+        return Err(fail("it contains no tagged image".to_owned()));
     }
     Ok(images)
 }
@@ -60,7 +60,7 @@ fn read(archive: impl Read) -> Result<Images, String> {
         let name = entry.path_bytes().into_owned();
         let docker = name.ends_with(b"manifest.json") && bare(&name, b"manifest.json");
         let oci = name.ends_with(b"index.json") && bare(&name, b"index.json");
-        // An image's own configuration lies among its layers, which are larger as a rule, and no JSON.
+        // Image configurations are stored among the layers, which are usually larger and are not JSON.
         if !docker && !oci && entry.size() > MAX_INDEX {
             continue;
         }
@@ -78,7 +78,7 @@ fn read(archive: impl Read) -> Result<Images, String> {
     Ok(images)
 }
 
-/// At the top of the archive.
+/// Whether the entry is the `expected` file at the top level of the archive.
 fn bare(name: &[u8], expected: &[u8]) -> bool {
     name == expected || name.strip_prefix(b"./") == Some(expected)
 }
@@ -101,7 +101,7 @@ struct OciManifest {
     annotations: BTreeMap<String, String>,
 }
 
-/// Of an image. Other files have no root file system, or no architecture.
+/// An image configuration. Other files lack `rootfs` or `architecture`.
 #[derive(Deserialize)]
 struct Configuration {
     architecture: String,
@@ -133,7 +133,7 @@ fn oci_tags(text: &[u8]) -> Result<Vec<String>, String> {
             .annotations
             .remove("io.containerd.image.name")
             .or_else(|| {
-                // The reference is often the tag alone, which names no image.
+                // The reference is often only a tag, without an image name.
                 let name = manifest
                     .annotations
                     .remove("org.opencontainers.image.ref.name")?;
@@ -196,13 +196,13 @@ mod tests {
         assert_eq!(read_bytes(&zip.finish().unwrap()).unwrap().tags, expected);
     }
 
-    /// Wherever it lies: Docker and containerd name it differently, and the index comes last.
+    /// The path does not matter: Docker and containerd name the configuration differently, and the index comes last.
     #[test]
     fn machines_are_those_of_the_images_own_configurations() {
         const AMD64: &str = r#"{"architecture":"amd64","os":"linux","rootfs":{"type":"layers"}}"#;
         const ARM64: &str = r#"{"architecture":"arm64","os":"linux","rootfs":{"type":"layers"}}"#;
         const STATEMENT: &str = r#"{"architecture":"unknown","rootfs":{"type":"layers"}}"#;
-        // Docker's of a layer, and an index of images that are not here.
+        // Docker's layer metadata, and an index of images that are not in the archive.
         const LAYER: &str = r#"{"id":"1","architecture":"s390x"}"#;
         const INDEX: &str = r#"{"manifests":[{"platform":{"architecture":"s390x"}}]}"#;
         for (files, expected) in [
@@ -236,7 +236,7 @@ mod tests {
     proptest::proptest! {
         #![proptest_config(crate::fuzz::config())]
 
-        /// Nothing is unpacked, so that entries with any name are only read past.
+        /// Nothing is unpacked, so any entry name is harmless.
         #[test]
         fn fuzz_archives(bytes in crate::fuzz::damaged(vec![
             archive(&[("manifest.json", DOCKER), ("index.json", OCI)]),

@@ -1,4 +1,4 @@
-//! Taking in an artifact: into a file beside its place, checked, then renamed into it.
+//! Receives an upload into a temporary file, verifies it, and renames it into place.
 
 use super::{Artifacts, INCOMING, MAX_ARTIFACT_BYTES, file_problem};
 use crate::store::{Key, Transaction};
@@ -14,13 +14,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use tokio_stream::{Stream, StreamExt};
 
-/// Disk that an upload leaves free, for the store and the system.
+/// Disk space that uploads must leave free for the store and the system.
 const RESERVE: u64 = 256 * 1024 * 1024;
-/// A sender that brings nothing for so long gives its slot to another.
+/// An upload that sends nothing for this long is aborted to free its permit.
 const STALLED: Duration = Duration::from_secs(60);
-/// Longest file name of common file systems.
+/// The file name limit of common file systems.
 const MAX_NAME: usize = 255;
-/// Bounds of what the header may carry besides.
+/// Limits on the other header fields.
 const MAX_IMAGES: usize = 1000;
 const MAX_FIELD: usize = 64 * 1024;
 
@@ -33,7 +33,7 @@ pub enum Upload {
 }
 
 impl Artifacts {
-    /// Keeps the content if it is what the header says. `who` goes into the audit trail.
+    /// Stores the content if it matches the header. `who` is written to the audit log.
     pub async fn receive(
         &self,
         who: &str,
@@ -43,15 +43,15 @@ impl Artifacts {
         check(&header)?;
         let target = self.path(&header.digest)?;
         if let Some(known) = self.get(&header.digest)?.filter(|_| target.exists()) {
-            // Adding an earlier archive again is the way back to its images.
+            // Uploading an earlier archive again is how users roll back to its images.
             if known.kind() == ArtifactKind::Image {
                 self.record(who, known).await?;
             }
             return Ok(Upload::AlreadyThere);
         }
         let _slot = self.uploads.try_acquire().map_err(|_| {
-            Problem::new("exhausted-uploads", "too many uploads at a time")
-                .next("try again when one has ended")
+            Problem::new("exhausted-uploads", "too many concurrent uploads")
+                .next("try again when another upload has finished")
         })?;
         self.check_space(header.size)?;
         let incoming = tempfile::Builder::new()
@@ -66,7 +66,7 @@ impl Artifacts {
             File::open(&folder)?.sync_all()
         })
         .await
-        .map_err(|error| Problem::new("file", format!("the upload's task ended early: {error}")))?
+        .map_err(|error| Problem::new("file", format!("the upload task failed: {error}")))?
         .map_err(|error| file_problem("write", &self.folder, &error))?;
         self.record(who, header).await?;
         Ok(Upload::Stored)
@@ -86,15 +86,15 @@ impl Artifacts {
 
     fn check_space(&self, size: u64) -> Result<(), Problem> {
         let stat = statvfs(&self.folder)
-            .map_err(|error| file_problem("look at", &self.folder, &std::io::Error::from(error)))?;
+            .map_err(|error| file_problem("stat", &self.folder, &std::io::Error::from(error)))?;
         let free = stat.blocks_available().saturating_mul(stat.fragment_size());
         if free < size.saturating_add(RESERVE) {
             return Err(Problem::new(
                 "exhausted-disk",
-                format!("{size} bytes do not fit: {free} are free, {RESERVE} of them in reserve"),
+                format!("not enough disk space for {size} bytes: {free} are free, of which {RESERVE} are reserved"),
             )
             .at(self.folder.display().to_string())
-            .next("free space on the coordinator"));
+            .next("free up disk space on the coordinator"));
         }
         Ok(())
     }
@@ -119,36 +119,36 @@ async fn fill(
         let chunk = chunk?;
         size += chunk.len() as u64;
         if size > header.size {
-            return Err(differs("more bytes came than the header says"));
+            return Err(differs("the upload is larger than its declared size"));
         }
         hash.update(&chunk);
         file.write_all(&chunk).await.map_err(fail)?;
     }
     file.flush().await.map_err(fail)?;
     if size != header.size {
-        return Err(differs("fewer bytes came than the header says"));
+        return Err(differs("the upload is smaller than its declared size"));
     }
     if header.digest != format!("sha256:{}", hex::encode(hash.finalize())) {
-        return Err(differs("the digest of the content is another one"));
+        return Err(differs("the content does not match its declared digest"));
     }
     Ok(incoming)
 }
 
 fn stalled() -> Problem {
-    Problem::new("timeout-upload", "the upload stood still for too long")
-        .because(format!("nothing came for {} s", STALLED.as_secs()))
+    Problem::new("timeout-upload", "the upload stalled")
+        .because(format!("no data arrived for {} s", STALLED.as_secs()))
         .next("check the network, then add the file again")
 }
 
 fn differs(cause: &str) -> Problem {
-    Problem::new("invalid-content", "the content is not what was announced")
+    Problem::new("invalid-content", "the uploaded content does not match its header")
         .because(cause)
-        .next("add the file again; it may have changed meanwhile")
+        .next("add the file again; it may have changed during the upload")
 }
 
 fn check(header: &ArtifactRef) -> Result<(), Problem> {
     let refuse = |cause: &str| {
-        Err(Problem::new("invalid-artifact", "the artifact's header is not usable").because(cause))
+        Err(Problem::new("invalid-artifact", "the artifact header is invalid").because(cause))
     };
     let name = &header.name;
     if name.is_empty() || name.len() > MAX_NAME || name.starts_with('.') {
@@ -158,7 +158,7 @@ fn check(header: &ArtifactRef) -> Result<(), Problem> {
         return refuse("its name is not a plain file name");
     }
     if header.size == 0 || header.size > MAX_ARTIFACT_BYTES {
-        return refuse("its size is zero or beyond the limit");
+        return refuse("its size is zero or exceeds the limit");
     }
     let fields = [
         &header.package,
@@ -168,11 +168,11 @@ fn check(header: &ArtifactRef) -> Result<(), Problem> {
         &header.architecture,
     ];
     if header.images.len() > MAX_IMAGES || fields.iter().any(|field| field.len() > MAX_FIELD) {
-        return refuse("its description is too large");
+        return refuse("its metadata is too large");
     }
     match header.kind() {
         ArtifactKind::Unspecified => refuse("it has no kind"),
-        ArtifactKind::Deb if header.package.is_empty() => refuse("it names no package"),
+        ArtifactKind::Deb if header.package.is_empty() => refuse("it has no package name"),
         ArtifactKind::Deb | ArtifactKind::Binary | ArtifactKind::Image | ArtifactKind::Manifest => {
             Ok(())
         }

@@ -155,7 +155,7 @@ async fn an_upload_that_stands_still_gives_up_its_slot() {
     };
     let upload = || artifacts.receive("a", header(), standing());
     let fifth = async {
-        // Once the others hold all slots.
+        // Wait until the other uploads hold all permits.
         while files(&artifacts) < 4 {
             tokio::task::yield_now().await;
         }

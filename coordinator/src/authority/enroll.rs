@@ -1,4 +1,4 @@
-//! A machine with a join token becomes a node. The token is burnt in the transaction that records the certificate.
+//! Enrolls a machine that presents a join token. The transaction that records the certificate also marks the token as used.
 
 use super::tokens::{check_node_name, hash};
 use super::verdict::{Holder, Verdict, denied, judge};
@@ -16,19 +16,19 @@ use std::time::{Duration, Instant};
 use subtle::ConstantTimeEq;
 use ulid::Ulid;
 
-/// Agents renew after two thirds of it, more or less. The rest is how long a coordinator may be gone, or a machine switched off, before
-/// somebody has to log in there and enrol it again: a week at least. A revoked one is refused by name, whatever its certificate says.
+/// Agents renew after about two thirds of this time. The rest, at least a week, is how long the coordinator or the machine can be down
+/// before the machine must be enrolled again by hand. A revoked node is rejected by identity, even if its certificate is valid.
 pub const AGENT_VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
 const MAX_MACHINE_ID: usize = 64;
 
 pub struct Enrolled {
     pub response: EnrollResponse,
-    /// The identity that the node had before; its session is to be ended.
+    /// The node that had this name before. The caller must close its session.
     pub replaced: Option<Node>,
 }
 
 impl Authority {
-    /// `connected`: whether a node of the name that the request has is connected now.
+    /// `connected` says whether a node with the requested name is currently connected.
     pub async fn enroll(
         &self,
         peer: IpAddr,
@@ -38,7 +38,7 @@ impl Authority {
         if !lock(&self.failures).allows(peer, Instant::now()) {
             return Err(Problem::new(
                 "exhausted-tries",
-                "too many failed enrolments from this address",
+                "too many failed enrollments from this address",
             )
             .at(peer.to_string())
             .next("wait a minute, then check the token"));
@@ -55,12 +55,12 @@ impl Authority {
         }
         Err(Problem::new(
             "conflict-changed",
-            "the node or its token changes all the time",
+            "the node or its token keeps being modified concurrently",
         )
         .next("try again"))
     }
 
-    /// Counted and audited. Only what the caller is to blame for: a full disk is no attempt to break in.
+    /// Counts and audits a denied attempt. Server-side failures, such as a full disk, are not held against the caller.
     async fn refused(&self, peer: IpAddr, request: &EnrollRequest, problem: &Problem) {
         if !problem.code.starts_with("denied-") {
             return;
@@ -75,7 +75,7 @@ impl Authority {
         );
         let audit = Transaction::new().audit("enrolment", "enroll-refused", detail);
         if let Err(error) = self.store.commit(audit).await {
-            tracing::warn!(%error, "a refused enrolment could not be audited");
+            tracing::warn!(%error, "cannot write the audit entry for a denied enrollment");
         }
     }
 
@@ -141,7 +141,7 @@ impl Authority {
         }
     }
 
-    /// The token of that id and secret. One answer for both, and the same work.
+    /// Finds the token by ID and secret. A wrong ID and a wrong secret cause the same error and take the same time.
     fn matching_token(&self, request: &EnrollRequest) -> Result<Entry<TokenRecord>, Problem> {
         let found = self
             .store
@@ -155,8 +155,8 @@ impl Authority {
             .as_bytes()
             .ct_eq(stored.unwrap_or(&nothing).as_bytes());
         found.filter(|_| bool::from(same)).ok_or_else(|| {
-            denied("denied-token", "this token is not known here")
-                .because("it was mistyped, or made by another coordinator")
+            denied("denied-token", "the token is not known to this coordinator")
+                .because("it was mistyped, or created by another coordinator")
         })
     }
 
@@ -208,7 +208,7 @@ impl Authority {
     }
 }
 
-/// The name in the token wins over none in the request.
+/// Returns the requested node name, or the token's if the request has none.
 fn wanted_name<'a>(token: &'a TokenRecord, request: &'a EnrollRequest) -> Result<&'a str, Problem> {
     let name = match request.node_name.is_empty() {
         true => &token.node,
@@ -221,7 +221,7 @@ fn wanted_name<'a>(token: &'a TokenRecord, request: &'a EnrollRequest) -> Result
         .all(|b| b.is_ascii_alphanumeric() || b == b'-');
     if machine.is_empty() || machine.len() > MAX_MACHINE_ID || !plain {
         return Err(
-            Problem::new("invalid-machine-id", "the machine id is not as expected")
+            Problem::new("invalid-machine-id", "the machine ID is invalid")
                 .next("check /etc/machine-id on the node"),
         );
     }

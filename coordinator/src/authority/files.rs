@@ -1,4 +1,4 @@
-//! The authority's files in the state folder: `ca/ca.{crt,key}` and `tls/server.{crt,key}`. Keys are 0600.
+//! The CA and serving certificate in the state directory: `ca/ca.{crt,key}` and `tls/server.{crt,key}`. Keys have mode 0600.
 
 use super::problem;
 use crate::files;
@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
 
 const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// Renewed in place long before: a coordinator that runs never notices.
+/// A running coordinator renews the certificate in place long before it expires.
 const SERVER_VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
 
 #[derive(Clone, Debug)]
@@ -42,16 +42,16 @@ impl Files {
         self.state.join("tls/server.key")
     }
 
-    /// Makes the coordinator's CA. Never replaces one.
+    /// Creates the coordinator's CA. Never replaces an existing one.
     pub fn create_ca(&self, now: SystemTime) -> Result<Ca, Problem> {
         if self.ca_key().exists() || self.ca_cert().exists() {
             return Err(Problem::new(
                 "exists-authority",
-                "there is a certificate authority already",
+                "a CA already exists",
             )
             .at(self.ca_cert().display().to_string()));
         }
-        // Each CA has a name of its own; the time makes it readable.
+        // The creation time gives each CA a unique, readable name.
         let name = format!("quorate {}", crate::clock::to_unix(now));
         let ca = Ca::create(&name, CA_VALIDITY, now).map_err(problem)?;
         files::make_folder(&self.state.join("ca"), 0o700)?;
@@ -62,7 +62,7 @@ impl Files {
 
     pub fn load_ca(&self) -> Result<Ca, Problem> {
         let next = |problem: Problem| {
-            problem.next("quorate init, or restore the state folder from a backup")
+            problem.next("quorate init, or restore the state directory from a backup")
         };
         let cert = files::read_text(&self.ca_cert()).map_err(next)?;
         let key = files::read_text(&self.ca_key())
@@ -74,7 +74,7 @@ impl Files {
         })
     }
 
-    /// The serving certificate that is there, if it still does: names, issuer and time. Otherwise a new one.
+    /// Returns the existing serving certificate if its names, issuer and validity are still right, or else issues a new one.
     pub fn server_material(
         &self,
         ca: &Ca,
@@ -104,7 +104,7 @@ impl Files {
         })
     }
 
-    /// Key first: a crash in between leaves a pair that does not match, which [`Files::server_material`] replaces.
+    /// Writes the key first. A crash in between leaves a mismatched pair, which [`Files::server_material`] replaces.
     pub fn renew_server(
         &self,
         ca: &Ca,
@@ -131,7 +131,7 @@ impl Files {
     }
 }
 
-/// Every name under which the coordinator is called: the advertised ones, its own, and the loopback.
+/// The SANs of the serving certificate: the advertised hosts, the host name and the loopback addresses.
 pub fn server_names(advertised: &[String], hostname: &str) -> Result<Vec<Name>, Problem> {
     let mut names = Vec::new();
     for host in advertised {
@@ -141,7 +141,7 @@ pub fn server_names(advertised: &[String], hostname: &str) -> Result<Vec<Name>, 
         }
     }
     for further in [hostname, "localhost", "127.0.0.1", "::1"] {
-        // A host name that no certificate can carry is left out: the advertised name is the one that counts.
+        // Skip a host name that is not a valid SAN; only the advertised names are required.
         match Name::parse(further) {
             Ok(name) if !names.contains(&name) => names.push(name),
             Ok(_) | Err(_) => {}
@@ -183,7 +183,7 @@ mod tests {
         let first = files.server_material(&ca, &names, now).unwrap();
         let again = files.server_material(&ca, &names, now).unwrap();
         assert_eq!(first.cert_chain_pem, again.cert_chain_pem);
-        // Another name, the time, a torn pair: each needs a new one.
+        // A new name, age and a mismatched key each cause a renewal.
         let more = server_names(&["example.org".to_owned()], "host").unwrap();
         let renamed = files.server_material(&ca, &more, now).unwrap();
         assert_ne!(renamed.cert_chain_pem, first.cert_chain_pem);

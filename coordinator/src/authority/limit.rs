@@ -1,17 +1,17 @@
-//! Bounds on failed enrolments from one address, or one IPv6 subnet. Successful ones are not counted: many nodes may share an address.
+//! Rate-limits failed enrollments per address or IPv6 subnet. Successful ones are not counted, because many nodes may share an address.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-/// Failed tries of one address within the window: a person with the wrong token stays below, guessing gets nowhere.
+/// Failures allowed per address and window: enough for a user with the wrong token, too few for guessing.
 pub const MAX_FAILURES: u32 = 10;
 pub const WINDOW: Duration = Duration::from_secs(60);
-/// Addresses that are remembered. With more at a time all others are refused, which an attacker could reach only with
-/// that many real addresses.
+/// The number of tracked addresses. When the table is full, all other addresses are rejected; an attacker needs this many real addresses to
+/// fill it.
 const MAX_ADDRESSES: usize = 10_000;
 
-/// Whom an address stands for. A single machine may have all IPv6 addresses of its /64, so these count as one.
+/// The key under which an address is counted. One machine may own a whole IPv6 /64, so that counts as one address.
 pub fn source(address: IpAddr) -> IpAddr {
     const SUBNET: u128 = u128::MAX << 64;
     match address.to_canonical() {

@@ -1,8 +1,8 @@
-//! What the authority keeps in the store.
+//! The stored records of certificates, nodes, tokens and users.
 
 use serde::{Deserialize, Serialize};
 
-/// Of every certificate that was issued, until a while after it has expired.
+/// An issued certificate. The record is kept until shortly after the certificate expires.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CertificateRecord {
     pub serial: String,
@@ -15,16 +15,16 @@ pub struct CertificateRecord {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// Minted at enrolment; in the certificate.
+    /// Generated at enrollment and embedded in the certificate.
     pub id: String,
-    /// What people use. Unique among the nodes that are not revoked.
+    /// Unique among the nodes that are not revoked.
     pub name: String,
     pub machine_id: String,
     pub enrolled_unix: i64,
-    /// Of the newest certificate.
+    /// The serial number of the newest certificate.
     pub serial: String,
     pub certificate_expires_unix: i64,
-    /// When it was last renewed, in days since 1970, and how often on that day.
+    /// The day of the last renewal, in days since 1970. `renewals` counts the renewals on that day.
     #[serde(default)]
     pub renewal_day: i64,
     #[serde(default)]
@@ -35,9 +35,9 @@ pub struct NodeRecord {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TokenRecord {
     pub id: String,
-    /// The secret has 256 bits, so a plain hash of it can be kept.
+    /// The secret has 256 random bits, so an unsalted hash is safe to store.
     pub secret_sha256: String,
-    /// The only node name that may use it; empty: any.
+    /// The only node name that may use the token; empty allows any.
     pub node: String,
     pub created_by: String,
     pub created_unix: i64,
@@ -46,11 +46,11 @@ pub struct TokenRecord {
     pub used: Option<TokenUse>,
 }
 
-/// Enough to give the same answer again.
+/// Holds enough to repeat the enrollment response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TokenUse {
     pub unix: i64,
-    /// Hash of the public key that got the certificate.
+    /// The hash of the public key for which the certificate was issued.
     pub key: String,
     pub node_id: String,
     pub node_name: String,

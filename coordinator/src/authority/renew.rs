@@ -1,4 +1,4 @@
-//! A node asks for its next certificate, over the one it has. The old one stays valid until it expires.
+//! Renews a node's certificate over a connection authenticated with the current one, which stays valid until it expires.
 
 use super::enroll::AGENT_VALIDITY;
 use super::{Authority, NodeRecord, agent_identity};
@@ -6,7 +6,7 @@ use crate::clock;
 use crate::store::{Key, Transaction};
 use quorate_proto::v1::{Problem, RenewResponse};
 
-/// Each is on record for a month. An agent needs one in three weeks, and another if the answer was lost or could not be written down.
+/// Each certificate is stored for a month. An agent needs one every three weeks, plus retries if a response was lost or could not be saved.
 pub(super) const RENEWALS_A_DAY: u32 = 16;
 const DAY_SECONDS: i64 = 24 * 3600;
 
@@ -18,8 +18,8 @@ impl Authority {
             .entry::<NodeRecord>(&key)?
             .filter(|entry| entry.value.revoked_unix.is_none())
             .ok_or_else(|| {
-                Problem::new("denied-node", "this node is not known here any more")
-                    .next("enrol it again with a new token")
+                Problem::new("denied-node", "this node is no longer enrolled")
+                    .next("enroll it again with a new token")
             })?;
         let mut node = entry.value;
         let today = clock::unix() / DAY_SECONDS;
@@ -27,10 +27,10 @@ impl Authority {
             node.renewals = 0;
         }
         if node.renewals >= RENEWALS_A_DAY {
-            let what = format!("this node got {RENEWALS_A_DAY} certificates today already");
+            let what = format!("this node has already received {RENEWALS_A_DAY} certificates today");
             return Err(Problem::new("exhausted-renewals", what)
-                .because("its clock is weeks ahead, or its disk takes nothing")
-                .next("check both on the node; its agent asks again by itself"));
+                .because("its clock is weeks ahead, or its disk is not writable")
+                .next("check both on the node; the agent retries automatically"));
         }
         node.renewals += 1;
         let (issued, certificate) = self.sign(

@@ -1,4 +1,4 @@
-//! Revocation: at once in memory for calls on open connections, in the TLS configuration for new ones, and in the store.
+//! Revokes identities in the store, in memory (for calls on open connections) and in the TLS configuration (for new connections).
 
 use super::{Authority, CertificateRecord, NodeRecord, UserRecord, lock, problem};
 use crate::clock;
@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 use std::time::{Duration, SystemTime};
 
-/// Not enforced by our own verifier; a date that is far off for whoever else reads the list.
+/// The CRL's `nextUpdate`. quorate does not enforce it; it is far off for the sake of other readers.
 const LIST_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// What is refused although its certificate is valid.
+/// The certificates and identities that are rejected although they have not expired.
 #[derive(Debug, Default)]
 pub(super) struct Denied {
-    /// Serial -> when.
+    /// The revocation time by serial number.
     serials: BTreeMap<String, SystemTime>,
-    /// "agent/<id>" of nodes that were revoked: holds for certificates that are not in the store any more, too.
+    /// "agent/<id>" of revoked nodes. This also covers certificates whose records have been deleted.
     identities: BTreeSet<String>,
 }
 
@@ -54,7 +54,7 @@ impl Denied {
 }
 
 impl Authority {
-    /// Asked for each call.
+    /// Checked on every call.
     pub fn is_denied(&self, identity: &Identity, serial: &str) -> bool {
         let denied = self.denied.read().unwrap_or_else(PoisonError::into_inner);
         if denied.serials.is_empty() && denied.identities.is_empty() {
@@ -63,10 +63,10 @@ impl Authority {
         denied.serials.contains_key(serial) || denied.identities.contains(&identity.to_string())
     }
 
-    /// Takes a node's identity back. Its session is to be ended by the caller.
+    /// Revokes a node's identity. The caller must close its session.
     pub async fn revoke_node(&self, who: &str, name: &str) -> Result<Node, Problem> {
         let Some(entry) = self.node_by_name(name)? else {
-            return Err(Problem::new("missing-node", "there is no such node")
+            return Err(Problem::new("missing-node", "node not found")
                 .at(name.chars().take(80).collect::<String>())
                 .next("quorate nodes"));
         };
@@ -85,18 +85,18 @@ impl Authority {
         })
     }
 
-    /// Takes all certificates of a user back.
+    /// Revokes all certificates of a user.
     pub async fn revoke_user(&self, who: &str, name: &str) -> Result<(), Problem> {
         let key = Key::user(name);
         let Some(entry) = self.store.entry::<UserRecord>(&key)? else {
-            return Err(Problem::new("missing-user", "there is no such user")
+            return Err(Problem::new("missing-user", "user not found")
                 .at(name.chars().take(80).collect::<String>())
                 .next("quorate certificates issued"));
         };
         if who == format!("{}/{name}", entry.value.role) {
             return Err(
-                Problem::new("refused-own-user", "nobody takes back their own access")
-                    .next("let another admin do it"),
+                Problem::new("refused-own-user", "you cannot revoke your own user")
+                    .next("ask another admin to do it"),
             );
         }
         let transaction = Transaction::new()
@@ -110,7 +110,7 @@ impl Authority {
         self.deny_stored()
     }
 
-    /// Adds to a transaction what makes this node and its certificates revoked.
+    /// Adds the revocation of this node and its certificates to a transaction.
     pub(super) fn revoking(
         &self,
         transaction: Transaction,
@@ -154,9 +154,9 @@ impl Authority {
         self.deny_stored()
     }
 
-    /// Takes over what the store says, and puts it into the TLS configuration.
+    /// Reloads the revocations from the store and updates the TLS configuration.
     pub(super) fn deny_stored(&self) -> Result<(), Problem> {
-        // Loaded under the lock, so that of two changes at a time none is overwritten by an older reading.
+        // Load under the lock, so that a stale read cannot overwrite a concurrent revocation.
         let mut denied = self.denied.write().unwrap_or_else(PoisonError::into_inner);
         *denied = Denied::load(&self.store)?;
         drop(denied);
@@ -164,7 +164,7 @@ impl Authority {
     }
 
     pub(super) fn swap_mutual(&self) -> Result<(), Problem> {
-        // Held across the swap, so that of two changes the newer configuration stays.
+        // Hold the lock across the swap, so that the newer of two concurrent configurations wins.
         let material = lock(&self.material);
         let denied = self.denied.read().unwrap_or_else(PoisonError::into_inner);
         let list = denied.revocation_list(&self.ca, clock::now())?;

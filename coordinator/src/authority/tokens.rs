@@ -1,4 +1,4 @@
-//! Join tokens: made for an operator, shown once, kept as a hash.
+//! Join tokens. A token is shown once and stored only as a hash.
 
 use super::{Authority, TokenRecord};
 use crate::clock;
@@ -14,18 +14,18 @@ use ulid::Ulid;
 use zeroize::Zeroizing;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3600);
-/// A token is a claim to be a node; a week covers delivery of machines.
+/// A token lets its holder become a node, so it must be short-lived. A week covers the delivery of machines.
 const MAX_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 const SECRET_BYTES: usize = 32;
 
-/// Shown to the operator; only its record stays.
+/// `text` is shown to the operator; only the record is stored.
 pub struct NewToken {
     pub text: Zeroizing<String>,
     pub record: TokenRecord,
 }
 
 impl Authority {
-    /// `addresses` are those that the token leads to, the preferred one first. No `ttl` is an hour.
+    /// `addresses` are the coordinator addresses to embed, the preferred one first. `ttl` defaults to an hour.
     pub async fn create_token(
         &self,
         who: &str,
@@ -42,7 +42,7 @@ impl Authority {
         let ttl = ttl.unwrap_or(DEFAULT_TTL);
         if ttl.is_zero() || ttl > MAX_TTL {
             return Err(
-                Problem::new("invalid-ttl", "a token lives between a second and 7 days")
+                Problem::new("invalid-ttl", "a token's TTL must be between 1 second and 7 days")
                     .next("quorate token create --ttl 1h"),
             );
         }
@@ -90,15 +90,15 @@ impl Authority {
     pub async fn revoke_token(&self, who: &str, id: &str) -> Result<(), Problem> {
         let key = Key::token(id);
         let Some(entry) = self.store.entry::<TokenRecord>(&key)? else {
-            return Err(Problem::new("missing-token", "there is no such token")
+            return Err(Problem::new("missing-token", "token not found")
                 .at(id.chars().take(80).collect::<String>())
                 .next("quorate token list"));
         };
         let mut token = entry.value;
         if token.used.is_some() {
-            return Err(Problem::new("refused-token", "the token was used already")
+            return Err(Problem::new("refused-token", "the token has already been used")
                 .at(id)
-                .next("quorate node revoke, if the node is not to stay"));
+                .next("to revoke the node that used it: quorate node revoke"));
         }
         token.revoked_unix.get_or_insert(clock::unix());
         let transaction = Transaction::new()
@@ -114,7 +114,7 @@ fn new_secret() -> Result<Zeroizing<String>, Problem> {
     let mut bytes = Zeroizing::new([0; SECRET_BYTES]);
     OsRng
         .try_fill_bytes(bytes.as_mut_slice())
-        .map_err(|error| Problem::new("authority", format!("no randomness: {error}")))?;
+        .map_err(|error| Problem::new("authority", format!("cannot get random bytes: {error}")))?;
     Ok(Zeroizing::new(BASE64URL_NOPAD.encode(bytes.as_slice())))
 }
 
@@ -123,14 +123,14 @@ pub(super) fn hash(secret: &str) -> String {
 }
 
 pub(super) fn check_node_name(name: &str) -> Result<(), Problem> {
-    // As Kubernetes names nodes; 63 bytes so that it fits a label as well.
+    // Kubernetes' rule for node names, limited to 63 bytes so that the name is also a valid label value.
     if name.len() <= 63 && is_dns_name(name) {
         return Ok(());
     }
     Err(Problem::new(
         "invalid-node-name",
-        "a node name is a lower-case DNS name of at most 63 characters",
+        "a node name must be a lower-case DNS name of at most 63 characters",
     )
     .at(name.chars().take(80).collect::<String>())
-    .next("name it with letters, digits and hyphens, such as cp1"))
+    .next("use letters, digits and hyphens, such as cp1"))
 }

@@ -1,4 +1,4 @@
-//! What the authority does from time to time: renews its serving certificate and forgets what is over.
+//! Periodic maintenance: renews the serving certificate and prunes expired records.
 
 use super::verdict::REPEAT;
 use super::{Authority, CertificateRecord, NodeRecord, TokenRecord, TokenUse, lock, problem};
@@ -9,13 +9,13 @@ use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant, SystemTime};
 use tokio_util::sync::CancellationToken;
 
-/// Far below every term that it looks at.
+/// Much shorter than every lifetime that is checked.
 const EVERY: Duration = Duration::from_secs(3600);
-/// Certificates that have expired are listed for another day; a verifier refuses them by their date.
+/// Expired certificates stay listed for another day. Verifiers reject them by their expiry date.
 const EXPIRED_KEPT: Duration = Duration::from_secs(24 * 3600);
-/// Tokens and revoked nodes stay visible for a while. By then every certificate of such a node has expired.
+/// How long expired tokens and revoked nodes stay listed. All certificates of such a node have expired by then.
 const PAST_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
-/// Records of one transaction.
+/// Records per transaction.
 const TOGETHER: usize = 1_000;
 
 impl Authority {
@@ -30,7 +30,7 @@ impl Authority {
             let passed = looked.elapsed();
             looked += passed;
             if let Err(problem) = self.forget(clock::unix(), passed).await {
-                tracing::warn!(%problem, "cannot remove what has expired");
+                tracing::warn!(%problem, "cannot prune expired records");
             }
         }
     }
@@ -47,7 +47,7 @@ impl Authority {
         self.replace_server(now)
     }
 
-    /// Takes effect with the next connection; open ones go on.
+    /// Applies to new connections; open ones are not affected.
     pub(crate) fn replace_server(&self, now: SystemTime) -> Result<(), Problem> {
         let renewed = self.files.renew_server(&self.ca, &self.names, now)?;
         self.enroll
@@ -58,8 +58,8 @@ impl Authority {
         Ok(())
     }
 
-    /// Who used a token stays known, the answer that was given for it is of use for some minutes only: of ten thousand nodes it would be
-    /// kept in memory for a month.
+    /// Drops the certificate from used tokens once the response can no longer be repeated. Otherwise the certificates of ten thousand nodes
+    /// would stay in memory for a month.
     async fn shorten(&self, tokens: &[(String, TokenRecord)], now: i64) -> Result<(), Problem> {
         let shortened = tokens.iter().filter_map(|(id, token)| {
             let used = token.used.as_ref()?;
@@ -84,8 +84,8 @@ impl Authority {
         Ok(())
     }
 
-    /// By how much the clock has moved is not for it to say: after a start with one that is a year ahead, whoever was shut out would be let
-    /// in again as soon as it is right. So time counts only while a coordinator lives through it.
+    /// A stored clock that advances no faster than the coordinator's uptime. With the wall clock, a start with the time set a year ahead
+    /// would prune revocations, and revoked certificates would be accepted again once the time is corrected.
     async fn lived(&self, now: i64, passed: Duration) -> Result<i64, Problem> {
         let key = Key::meta("lived");
         let known: Option<i64> = self.store.read(&key)?;
@@ -98,7 +98,7 @@ impl Authority {
         Ok(lived.min(now))
     }
 
-    /// Removes records of what is long over. `passed`: since it was done last, or since the start.
+    /// Deletes records that expired long ago. `passed` is the time since the last run, or since startup.
     pub(super) async fn forget(&self, now: i64, passed: Duration) -> Result<(), Problem> {
         let lived = self.lived(now, passed).await?;
         let past = |at: i64, kept: Duration| lived.saturating_sub(at) > super::seconds(kept);

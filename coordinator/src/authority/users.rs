@@ -1,4 +1,4 @@
-//! People and scripts. They make their key themselves; a user may hold several certificates of one role.
+//! Users, who are people or scripts. They generate their own keys, and may hold several certificates of the same role.
 
 use super::{Authority, UserRecord};
 use crate::clock;
@@ -8,12 +8,10 @@ use quorate_proto::v1::{CreateUserRequest, CreateUserResponse, Problem};
 use std::time::Duration;
 
 const DEFAULT_VALIDITY: Duration = Duration::from_secs(90 * 24 * 3600);
-/// Longest life of a user's certificate.
 pub const MAX_USER_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Authority {
-    /// A certificate for a new user, or a further one for a user that exists. Another role than before takes the
-    /// certificates of the old one back.
+    /// Issues a certificate for a new or existing user. Changing the role revokes the certificates of the old role.
     pub async fn create_user(
         &self,
         who: &str,
@@ -72,14 +70,14 @@ impl Authority {
     }
 }
 
-/// The last admin could lock everybody out.
+/// Otherwise the last admin could lock everybody out.
 fn refuse_own_role(who: &str, old: &str) -> Result<(), Problem> {
     if who != old {
         return Ok(());
     }
     Err(
-        Problem::new("refused-own-user", "nobody changes their own role")
-            .next("let another admin do it"),
+        Problem::new("refused-own-user", "you cannot change your own role")
+            .next("ask another admin to do it"),
     )
 }
 
@@ -88,7 +86,7 @@ fn user_role(text: &str) -> Result<Role, Problem> {
         Ok(role @ (Role::Admin | Role::Operator | Role::Viewer)) => Ok(role),
         Ok(Role::Agent | Role::Coordinator) | Err(_) => Err(Problem::new(
             "invalid-role",
-            "a user's role is admin, operator or viewer",
+            "the role must be admin, operator or viewer",
         )
         .at(text.chars().take(80).collect::<String>())),
     }
@@ -102,7 +100,7 @@ fn validity(seconds: u32) -> Result<Duration, Problem> {
     if wanted > MAX_USER_VALIDITY {
         return Err(Problem::new(
             "invalid-validity",
-            "a user's certificate lives a year at most",
+            "a user certificate can be valid for at most one year",
         )
         .next("quorate user create with --ttl 365d or less"));
     }

@@ -1,13 +1,12 @@
-//! Whether a machine may enrol: by its token, the name that it asks for, and who has that name. Pure.
+//! Decides whether a machine may enroll, from its token, the requested name and the node that has that name (pure).
 
 use super::{TokenRecord, TokenUse};
 use quorate_proto::v1::{EnrollRequest, Problem};
 use std::time::Duration;
 
-/// For so long the same token and key get the same answer again: a reply may be lost, and the agent tries once more.
+/// Within this time the same token and key get the same response, so that an agent can retry after a lost reply.
 pub const REPEAT: Duration = Duration::from_secs(10 * 60);
 
-/// What is to be done with a request, by what the token and the name are at this moment.
 #[derive(Debug, PartialEq)]
 pub enum Verdict {
     Enroll,
@@ -15,7 +14,7 @@ pub enum Verdict {
     Refuse(Problem),
 }
 
-/// The node that has the name.
+/// The node that currently has the requested name.
 #[derive(Clone, Copy)]
 pub struct Holder<'a> {
     pub machine_id: &'a str,
@@ -36,7 +35,7 @@ pub fn judge(
         return match repeated {
             true => Verdict::Repeat(used.clone()),
             false => Verdict::Refuse(
-                denied("denied-token-used", "this token was used already")
+                denied("denied-token-used", "this token has already been used")
                     .because(format!("node {} enrolled with it", used.node_name)),
             ),
         };
@@ -54,33 +53,32 @@ pub fn judge(
     }
     match holder {
         None => Verdict::Enroll,
-        // The operator has said that this name changes hands.
+        // A token created for this name permits replacing the node.
         Some(_) if token.node == name => Verdict::Enroll,
         Some(old) if old.machine_id != request.machine_id => Verdict::Refuse(
             Problem::new("denied-name-taken", "another machine has this node name")
                 .at(name)
                 .next(format!(
-                    "choose another name; or make a token for it to replace the other machine: quorate token create --node {name}"
+                    "choose another name, or replace the other machine: quorate token create --node {name}"
                 )),
         ),
-        // The same machine would not be in two places: a copied disk has its id, too.
+        // The node is connected, so this is another machine: a cloned disk has the same machine ID.
         Some(old) if old.connected => Verdict::Refuse(connected(name)),
         Some(_) => Verdict::Enroll,
     }
 }
 
 fn connected(name: &str) -> Problem {
-    Problem::new("denied-name-connected", "the node of this name is connected")
+    Problem::new("denied-name-connected", "a node with this name is already connected")
         .at(name)
-        .because("this machine is a copy of it, with the same /etc/machine-id, or was enrolled already")
+        .because("this machine is a clone with the same /etc/machine-id, or is already enrolled")
         .next(format!(
-            "if it is to take the name over: quorate token create --node {name}. A copy needs an id of its own first: \
-             rm /etc/machine-id; systemd-machine-id-setup; reboot"
+            "to take over the name: quorate token create --node {name}. A clone first needs its own machine ID: rm /etc/machine-id; systemd-machine-id-setup; reboot"
         ))
 }
 
 pub fn denied(code: &str, what: &str) -> Problem {
-    Problem::new(code, what).next("make a new one with: quorate token create")
+    Problem::new(code, what).next("create a new token: quorate token create")
 }
 
 #[cfg(test)]
@@ -157,7 +155,7 @@ mod tests {
             (&live, "key", Some(same), 10, "enroll"),
             (&live, "key", Some(copied), 10, "denied-name-connected"),
             (&named("n1"), "key", Some(copied), 10, "enroll"),
-            // Its answer was lost, and it is connected by now.
+            // The response was lost, and the node has connected since.
             (&burnt, "key", Some(copied), 101, "repeat"),
             (&live, "key", Some(other), 10, "denied-name-taken"),
             (&live, "key", Some(away), 10, "denied-name-taken"),

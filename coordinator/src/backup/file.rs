@@ -1,10 +1,10 @@
-//! The form of a backup:
+//! The backup file format:
 //!
 //! ```text
-//!   quorate backup 1: holds private keys, keep it as safe as those     <- form and warning
-//!   <checksum> {"made_unix_ms":..., "records":..., "place":{...}}       <- header
-//!   <checksum> {"key":..., "revision":..., "value":...}                <- one line for each record
-//!   sha256 <hex of everything before this line>
+//! quorate backup 1: holds private keys, keep it as safe as those     <- format version and warning
+//! <checksum> {"made_unix_ms":..., "records":..., "place":{...}}       <- header
+//! <checksum> {"key":..., "revision":..., "value":...}                <- one line for each record
+//! sha256 <hex of everything before this line>
 //! ```
 
 use super::Place;
@@ -15,18 +15,18 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::io::{BufRead, Read, Write};
 
-/// Another form gets another number; this version reads this one.
+/// The format version. This release reads no other.
 const FORM: u32 = 1;
 const MAGIC: &str = "quorate backup ";
 const WARNING: &str = ": holds private keys, keep it as safe as those\n";
 const DIGEST: &str = "sha256 ";
-/// Longest line that is read: a cluster file with all its attachments is below 4 MiB.
+/// A cluster file with all its attachments is smaller than 4 MiB.
 const MAX_LINE: u64 = 64 * 1024 * 1024;
 
 #[derive(Serialize, Deserialize)]
 struct Header {
     made_unix_ms: i64,
-    /// Of the program that made it.
+    /// The version of quorate that wrote the backup.
     version: String,
     host: String,
     revision: Revision,
@@ -38,7 +38,7 @@ struct Header {
 pub struct Backup {
     pub made_unix_ms: i64,
     pub version: String,
-    /// The machine that it was made on.
+    /// The host on which the backup was taken.
     pub host: String,
     pub place: Place,
     pub records: Copy,
@@ -78,7 +78,7 @@ pub fn write(place: Place, copy: &Copy, to: impl Write) -> Result<(), Problem> {
         .map_err(fail)
 }
 
-/// Nothing of it is used unless all of it is whole.
+/// Fails unless the whole backup is intact.
 pub fn read(from: impl BufRead) -> Result<Backup, Problem> {
     let mut lines = Lines {
         from,
@@ -118,13 +118,13 @@ fn check_form(first: &str) -> Result<(), Problem> {
         Some(FORM) => Ok(()),
         Some(other) => Err(Problem::new(
             "backup-version",
-            format!("this backup has form {other}, and this version of quorate reads form {FORM}"),
+            format!("the backup has format version {other}, but this version of quorate reads only version {FORM}"),
         )
-        .because("it was made by another version")
-        .next("install the version of quorate that has made it, restore, then upgrade")),
+        .because("it was written by another version of quorate")
+        .next("install the version of quorate that wrote it, restore, then upgrade")),
         None => Err(
-            Problem::new("backup-unreadable", "this is no backup of a coordinator")
-                .next("name a file that `quorate backup` has written"),
+            Problem::new("backup-unreadable", "the file is not a coordinator backup")
+                .next("specify a file written by `quorate backup`"),
         ),
     }
 }
@@ -153,7 +153,7 @@ struct Lines<R> {
 }
 
 impl<R: BufRead> Lines<R> {
-    /// Empty at the end; what is no text is as damaged as an empty line.
+    /// Returns an empty string at the end of the file. Invalid UTF-8 counts as corruption.
     fn next(&mut self) -> Result<String, Problem> {
         self.number += 1;
         let mut bytes = Vec::new();
@@ -173,10 +173,10 @@ impl<R: BufRead> Lines<R> {
     fn damaged(&self) -> Problem {
         Problem::new(
             "backup-damaged",
-            format!("the backup is damaged or cut short at line {}", self.number),
+            format!("the backup is corrupt or truncated at line {}", self.number),
         )
-        .because("it was not copied whole, or changed on its way")
-        .next("copy it again and compare `sha256sum` on both machines, or take an older backup; nothing was changed here")
+        .because("it was copied incompletely or modified in transit")
+        .next("copy it again and compare `sha256sum` on both machines, or use an older backup; nothing was changed on this machine")
     }
 }
 

@@ -1,5 +1,4 @@
-//! Makes this machine the coordinator that a backup describes. The configuration is written last, so that a restore that
-//! was interrupted is seen as such and can be run again.
+//! Restores a coordinator from a backup. The configuration is written last, so an interrupted restore is recognizable and can be run again.
 
 use super::{Backup, check, put_authority};
 use crate::authority::TokenRecord;
@@ -19,23 +18,23 @@ use quorate_proto::v1::{ArtifactRef, Problem};
 use std::path::{Path, PathBuf};
 
 const WHO: &str = "restore";
-/// What of a state folder belongs to one coordinator. Artifacts are the same for all, by their digests.
+/// The subdirectories that belong to one coordinator. Artifacts are content-addressed and can stay.
 const PARTS: [&str; 3] = ["ca", "store", "tls"];
 
 pub struct Restoring<'a> {
     pub file: &'a Path,
     pub state_dir: &'a Path,
     pub config_dir: &'a Path,
-    /// Where it is reached from now on; empty: as before.
+    /// The new addresses to advertise; empty keeps those of the backup.
     pub advertise: &'a [String],
-    /// Move away what is there.
+    /// Move existing state aside.
     pub force: bool,
 }
 
 #[derive(Debug)]
 pub struct RestoreReport {
     pub made_unix_ms: i64,
-    /// The machine that the backup was made on.
+    /// The host on which the backup was taken.
     pub host: String,
     pub config: PathBuf,
     pub context: PathBuf,
@@ -44,20 +43,20 @@ pub struct RestoreReport {
     pub addresses: Vec<String>,
     pub pin: String,
     pub clusters: Vec<String>,
-    /// What was there before, in its new places.
+    /// The new paths of the state that was moved aside.
     pub moved: Vec<PathBuf>,
-    /// Names of artifacts that are to be added again.
+    /// The names of the artifacts that must be added again.
     pub missing: Vec<String>,
-    /// Join tokens that were not used at the time of the backup.
+    /// The number of join tokens that were unused at the time of the backup, and are now revoked.
     pub tokens: usize,
-    /// Operations that were under way then.
+    /// The number of operations that were running at the time of the backup.
     pub operations: usize,
-    /// Clusters that stood still then.
+    /// The clusters that were shut down at the time of the backup.
     pub stopped: Vec<String>,
 }
 
 pub async fn restore(wanted: Restoring<'_>) -> Result<RestoreReport, Problem> {
-    // All that can be wrong with what is given, before anything is touched.
+    // Validate all input before changing anything.
     let backup = check(wanted.file)?;
     let config = config(&wanted, &backup)?;
     let present = present(&wanted)?;
@@ -105,7 +104,7 @@ fn config(wanted: &Restoring<'_>, backup: &Backup) -> Result<Config, Problem> {
     Ok(config)
 }
 
-/// What is here of an earlier coordinator: in the way, unless it may be moved.
+/// Lists the files of an existing coordinator. Fails if there are any and `force` is not set.
 fn present(wanted: &Restoring<'_>) -> Result<Vec<PathBuf>, Problem> {
     let state = PARTS.iter().map(|part| wanted.state_dir.join(part));
     let config = ["coordinator.yaml", "context.yaml"].map(|name| wanted.config_dir.join(name));
@@ -113,15 +112,15 @@ fn present(wanted: &Restoring<'_>) -> Result<Vec<PathBuf>, Problem> {
     match present.first() {
         Some(first) if !wanted.force => Err(Problem::new(
             "exists-coordinator",
-            "this machine has a coordinator's state already; it was left as it is",
+            "this machine already has coordinator state; nothing was changed",
         )
         .at(first.display().to_string())
-        .next("add --force to move it aside (nothing of it is deleted) and put the backup in its place")),
+        .next("add --force to move the existing state aside (nothing is deleted) and restore the backup")),
         Some(_) | None => Ok(present),
     }
 }
 
-/// Moves it aside: nothing is deleted. Returns the new places.
+/// Moves existing state aside and returns the new paths.
 async fn make_room(state_dir: &Path, present: Vec<PathBuf>) -> Result<Vec<PathBuf>, Problem> {
     let word = format!("before-restore-{}", clock::unix_ms());
     let is_state = |path: &PathBuf| path.parent() == Some(state_dir);
@@ -129,7 +128,7 @@ async fn make_room(state_dir: &Path, present: Vec<PathBuf>) -> Result<Vec<PathBu
     let work = async {
         let store = state_dir.join("store");
         if store.exists() {
-            // Held by a coordinator that runs here: its state must not move under it.
+            // Do not move the state of a running coordinator.
             Store::check_unused(&store).map_err(|error| {
                 Problem::from(error).next("systemctl stop quorate-coordinator, then restore again")
             })?;
@@ -150,7 +149,7 @@ fn move_all(paths: &[PathBuf], state_dir: &Path, word: &str) -> Result<Vec<PathB
     paths.iter().map(move_one).collect()
 }
 
-/// Parts of the state go into one folder, files of the configuration stay beside their place.
+/// State moves into one subdirectory. Configuration files are renamed in place.
 fn aside(path: &Path, state_dir: &Path, word: &str) -> Result<PathBuf, Problem> {
     let name = path.file_name().unwrap_or_default();
     if path.parent() == Some(state_dir) {
@@ -163,7 +162,7 @@ fn aside(path: &Path, state_dir: &Path, word: &str) -> Result<PathBuf, Problem> 
     Ok(path.with_file_name(name))
 }
 
-/// The backup as this machine's state, with access for root and the authority's pin.
+/// Writes the backup to the state directory. Also returns root's context and the CA pin.
 async fn put_state(
     config: &Config,
     backup: &Backup,
@@ -185,7 +184,7 @@ struct Renewed {
     stopped: Vec<String>,
 }
 
-/// What must not go on as if nothing had happened between the backup and now.
+/// Invalidates the records that may have become stale since the backup.
 async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renewed, Problem> {
     let before: u64 = store.read(&restored_key())?.unwrap_or_default();
     let now = u64::try_from(clock::unix()).unwrap_or_default();
@@ -204,7 +203,7 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
         .audit(WHO, "restore", detail);
     let mut tokens = 0;
     for (id, mut token) in store.scan::<TokenRecord>(&Prefix::all(Kind::Token))? {
-        // It may have been used since.
+        // The token may have been used since the backup.
         if token.state(clock::unix()) == "live" {
             token.revoked_unix = Some(clock::unix());
             tokens += 1;
@@ -228,7 +227,7 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
     })
 }
 
-/// What was under way in the clusters when the backup was made.
+/// The transaction that discards the work in progress at the time of the backup, and a summary of it.
 pub struct Forgotten {
     pub change: Transaction,
     clusters: Vec<String>,
@@ -236,9 +235,9 @@ pub struct Forgotten {
     stopped: Vec<String>,
 }
 
-/// Nothing of it goes on, and operations end as failures, so that whoever waits for them asks again.
+/// Discards all work in progress. Running operations are marked as failed, so that waiting clients start them again.
 pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
-    // Agents may have carried them out long since, and forgotten that.
+    // Agents may have executed these orders long ago and no longer remember them.
     let mut change = Transaction::new().delete_all(Prefix::all(Kind::Order));
     let mut clusters = Vec::new();
     let mut stopped = Vec::new();
@@ -251,7 +250,7 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
         clusters.push(cluster.name.clone());
         change = change.put(Key::cluster(&cluster.name), &cluster);
     }
-    // All others follow the member list.
+    // The other membership locks are reconciled against etcd's member list.
     for (cluster, slot) in store.scan::<SlotRecord>(&Prefix::all(Kind::Slot))? {
         if slot.change.kind == ChangeKind::Recover {
             change = change.delete(Key::slot(&cluster));
@@ -274,17 +273,17 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
     })
 }
 
-/// As it goes on here, whatever another coordinator has made of it since the backup. What operators had said by that day, and what was to
-/// be cleaned up then, is forgotten: said again it would stop a cluster that has been started since, force a quorum that is there, or
-/// reset a machine that votes by now.
+/// Resets a cluster record so that it takes precedence over anything another coordinator has done since the backup. Pending requests and
+/// cleanups are dropped: repeating them could stop a cluster that has since been started, force a new quorum on a healthy cluster, or reset
+/// a machine that is now a voter.
 fn outranking(cluster: ClusterRecord) -> ClusterRecord {
     let unsure = cluster.spec.members().filter(|_| !cluster.formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
         may_hold,
-        // Agents may have seen later revisions of the file than the backup holds, and refuse what is older.
+        // Agents may have seen later revisions of the cluster file, and they reject older ones.
         revision: cluster.revision.saturating_add(GAP),
-        // Nodes may have taken on other terms since.
+        // Nodes may have accepted newer isolation settings since the backup.
         isolation: IsolationRecord {
             generation: cluster.isolation.generation.saturating_add(GAP),
             ..IsolationRecord::default()
@@ -301,11 +300,11 @@ fn outranking(cluster: ClusterRecord) -> ClusterRecord {
 }
 
 fn given_up(cluster: &str) -> Problem {
-    let what = "the coordinator was restored from a backup that was made meanwhile";
+    let what = "the coordinator was restored from a backup taken during this operation";
     Problem::new("operation-restored", what)
         .at(cluster)
         .next(format!(
-            "quorate status {cluster}; what is still to be done is asked for again"
+            "quorate status {cluster}; run the command again if it is still needed"
         ))
 }
 

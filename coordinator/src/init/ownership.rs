@@ -1,5 +1,5 @@
-//! Gives a folder and all in it to a user who may write there already, and who could put a link to a file of root's in any place of it
-//! at any time. So each file is opened first, and then looked at and given by its descriptor.
+//! Changes the owner of a directory tree to a user who may already write to it. That user could replace any entry with a link to one of
+//! root's files at any time, so each file is opened first, then checked and changed through its descriptor.
 
 use crate::files::problem;
 use nix::dir::Dir;
@@ -16,14 +16,14 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 pub(super) fn give(folder: &Path, to: &User) -> Result<(), Problem> {
-    // It lies where only root writes, whose links are followed.
-    let opened = File::open(folder).map_err(|error| problem("hand over", folder, &error))?;
+    // Only root can write to the parent directory, so a link here is safe to follow.
+    let opened = File::open(folder).map_err(|error| problem("change the owner of", folder, &error))?;
     give_opened(opened, folder, to)
 }
 
-/// A folder goes after what is in it: until then nobody else can change what was root's.
+/// Changes a directory after its contents, so that nobody else can modify root's entries in the meantime.
 fn give_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
-    let fail = |error: io::Error| problem("hand over", path, &error);
+    let fail = |error: io::Error| problem("change the owner of", path, &error);
     let (uid, gid) = (to.uid.as_raw(), to.gid.as_raw());
     let found = opened.metadata().map_err(fail)?;
     if !found.is_dir() {
@@ -48,26 +48,26 @@ fn give_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
 
 fn give_entry(folder: &Dir, name: &CStr, path: &Path, to: &User) -> Result<(), Problem> {
     let path = path.join(OsStr::from_bytes(name.to_bytes()));
-    // What is no file must not keep root waiting either.
+    // O_NONBLOCK keeps a FIFO or device from blocking the open.
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     match openat(folder, name, flags, Mode::empty()) {
         Ok(opened) => give_opened(opened.into(), &path, to),
-        // A symbolic link: what it leads to is not ours.
+        // Skip symbolic links, whose targets may be outside the tree.
         Err(Errno::ELOOP) => Ok(()),
-        Err(errno) => Err(problem("hand over", &path, &errno.into())),
+        Err(errno) => Err(problem("change the owner of", &path, &errno.into())),
     }
 }
 
 fn linked(path: &Path, to: &User) -> Problem {
     let what = format!(
-        "a file has several names (hard links), so it was not handed over to {}",
+        "a file has several hard links, so its owner was not changed to {}",
         to.name
     );
     Problem::new("file-linked", what)
         .at(path.display().to_string())
-        .because("it may belong elsewhere, and was linked here to get hold of it")
+        .because("it may be an unrelated file that was linked here to gain access to it")
         .next(format!(
-            "find / -xdev -samefile {}; remove the name that is too many, then try again",
+            "find / -xdev -samefile {}; remove the extra link, then try again",
             path.display()
         ))
 }
@@ -88,7 +88,7 @@ mod tests {
         create_dir_all(state.join("store")).unwrap();
         write(&outside, "root's").unwrap();
         write(&own, "").unwrap();
-        // As if it had taken a file's place after somebody looked.
+        // Simulate a file that was replaced by a link after it was listed.
         symlink(&outside, state.join("link")).unwrap();
         let folder = Dir::open(&state, OFlag::empty(), Mode::empty()).unwrap();
         give_entry(&folder, c"link", &state, &nobody).unwrap();
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(refused.code, "file-linked");
         remove_file(&second).unwrap();
 
-        // Nobody else can give files away.
+        // Only root can change the owner of a file.
         if geteuid().is_root() {
             give(&state, &nobody).unwrap();
             for given in [&state, &own] {

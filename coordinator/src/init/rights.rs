@@ -1,5 +1,5 @@
-//! Root's work in a folder of another user, who could put a link there that leads elsewhere, at any time. It is done with no more rights to
-//! files than that user has: the kernel then refuses what the user may not do.
+//! Drops root's file privileges while it works in another user's directory. That user could plant a link there at any time, so the work
+//! runs with that user's permissions and the kernel enforces them.
 
 use crate::files::problem;
 use nix::unistd::{Gid, Uid, geteuid, setfsgid, setfsuid, setgroups};
@@ -12,7 +12,8 @@ use std::path::Path;
 use std::thread;
 use tokio::runtime::Builder;
 
-/// Only a thread of its own has the owner's rights, and each that it starts: the store's and its database's, which may outlive the work.
+/// Runs `work` on a new thread with the file system UID and GID of the directory's owner. The store's and sled's threads inherit them, and
+/// may outlive the work.
 pub(crate) async fn as_owner<T: Send>(
     folder: &Path,
     work: impl Future<Output = Result<T, Problem>> + Send,
@@ -23,7 +24,7 @@ pub(crate) async fn as_owner<T: Send>(
     if uid.is_root() || !geteuid().is_root() {
         return work.await;
     }
-    // These are the whole process's. Root needs none of them.
+    // Supplementary groups are process-wide. Root does not need them.
     setgroups(&[]).map_err(|errno| fail(errno.into()))?;
     thread::scope(|scope| {
         let working = scope.spawn(|| {
@@ -36,7 +37,7 @@ pub(crate) async fn as_owner<T: Send>(
     })
 }
 
-/// Neither call says whether it has failed, but each says what was before it.
+/// setfsuid and setfsgid report no errors but return the previous ID, so a second call verifies the first.
 fn take_rights(uid: Uid, gid: Gid) -> Result<(), Error> {
     setfsgid(gid);
     setfsuid(uid);
@@ -75,7 +76,7 @@ mod tests {
         assert_eq!(as_owner(&folder, work).await.unwrap(), (true, true));
         let made = metadata(&own).unwrap();
         assert_eq!((made.uid(), made.gid()), (uid, gid));
-        // The caller has kept its own.
+        // The calling thread is still root.
         write(&outside, "").unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! What there is to say, from what is in memory. How many series there are follows from the clusters, and not from the nodes.
+//! Collects metrics from in-memory state. The number of series depends on the number of clusters, not of nodes.
 
 use super::process;
 use crate::engine::homes::Homes;
@@ -12,13 +12,13 @@ use prometheus_client::registry::Registry;
 use quorate_proto::v1::{CertificateInfo, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A control plane has about twenty certificates, with kubeconfigs of its users some more.
+/// A control plane has about twenty certificates, plus those in user kubeconfigs.
 const CERTIFICATES_A_NODE: usize = 200;
-/// Kinds of certificates are what agents report, and there are about fifteen.
+/// Agents report the certificate kinds; there are about fifteen.
 const KINDS_A_CLUSTER: usize = 50;
-/// Certificates that are named each by itself. With more of them a person looks at `quorate certificates`.
+/// The limit on series for unreadable certificates. `quorate certificates` lists them all.
 const UNREADABLE: usize = 200;
-/// Characters of a label's value; paths are shorter.
+/// The maximum length of a label value. Real paths are shorter.
 const LABEL: usize = 256;
 
 type Labels = Vec<(&'static str, String)>;
@@ -46,7 +46,7 @@ pub fn collect(parts: &Parts) -> Result<Registry, Problem> {
     }
     registry.register(
         "quorate_queue_length",
-        "Changes, events and messages that wait for their turn",
+        "Transactions, events and messages waiting in a queue",
         waiting,
     );
     let watchers = Family::<[(&str, &str); 1], Gauge>::default();
@@ -58,7 +58,7 @@ pub fn collect(parts: &Parts) -> Result<Registry, Problem> {
     }
     registry.register(
         "quorate_watchers",
-        "People and scripts that follow the status or an operation",
+        "Clients that are watching the status or an operation",
         watchers,
     );
     METERS.register(&mut registry);
@@ -75,7 +75,7 @@ fn nodes(parts: &Parts, registry: &mut Registry) -> Result<(), Problem> {
         certificates.end("", &format!("coordinator-{}", own.kind), own.not_after_unix);
     }
     for node in &nodes {
-        // As it was issued: what the node holds it reports itself.
+        // This is the issued certificate. The node also reports the one that it holds.
         certificates.end_of(&node.name, "agent", node.certificate_expires_unix);
     }
     let (connected, reports) = parts.sessions.reports();
@@ -86,7 +86,7 @@ fn nodes(parts: &Parts, registry: &mut Registry) -> Result<(), Problem> {
     for (name, help, count) in [
         (
             "quorate_agents_connected",
-            "Nodes whose agent has a session now",
+            "Nodes whose agent is connected",
             connected,
         ),
         (
@@ -103,10 +103,10 @@ fn nodes(parts: &Parts, registry: &mut Registry) -> Result<(), Problem> {
 
 struct Certificates<'a> {
     homes: &'a Homes,
-    /// Cluster and kind -> the first end.
+    /// The earliest expiry by cluster and kind.
     ends: BTreeMap<(String, String), i64>,
     kinds: BTreeMap<String, usize>,
-    /// Each once, as a scrape with a repeated set of labels is refused as a whole.
+    /// A set, because Prometheus rejects a whole scrape that repeats a label set.
     unreadable: BTreeSet<Labels>,
 }
 
@@ -125,7 +125,7 @@ impl<'a> Certificates<'a> {
     }
 
     fn reported(&mut self, node: &str, one: &CertificateInfo) {
-        // 0: not known, and never a certificate's end in 1970.
+        // 0 means unknown.
         if one.not_after_unix != 0 {
             self.end_of(node, &one.kind, one.not_after_unix);
         }
@@ -168,12 +168,12 @@ impl<'a> Certificates<'a> {
         }
         registry.register(
             "quorate_certificate_expiry_timestamp_seconds",
-            "When the first certificate of a kind ends, in seconds since 1970",
+            "Earliest expiry of the certificates of a kind, in seconds since 1970",
             ends,
         );
         registry.register(
             "quorate_certificate_unreadable",
-            "1 for a certificate that a node could not read or that does not fit its key or authority",
+            "1 for a certificate that a node could not read or that does not match its key or CA",
             unreadable,
         );
     }

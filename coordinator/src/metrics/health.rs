@@ -1,4 +1,4 @@
-//! Whether the coordinator is well: it serves, and what is committed gets to the disk.
+//! The health check: the coordinator is serving and can commit to disk.
 
 use crate::clock;
 use crate::store::{Key, Store, Transaction};
@@ -8,14 +8,14 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Every look writes to the disk; whoever asks more often gets the last answer.
+/// Every check writes to disk, so its result is cached for this long.
 const KEPT: Duration = Duration::from_secs(5);
-/// A disk that needs longer for a few bytes holds up everything else too.
+/// A disk that needs longer for a few bytes also stalls everything else.
 const LIMIT: Duration = Duration::from_secs(3);
 
 pub struct Health {
     store: Arc<Store>,
-    /// Cancelled when a listener has ended, or the daemon stops.
+    /// Cancelled when a listener exits or the daemon stops.
     shutdown: CancellationToken,
     last: Mutex<Option<(Instant, Result<(), String>)>>,
 }
@@ -29,10 +29,10 @@ impl Health {
         }
     }
 
-    /// Why it is not well. Those who ask at the same time share one look.
+    /// Concurrent callers share one check.
     pub async fn look(&self) -> Result<(), String> {
         if self.shutdown.is_cancelled() {
-            return Err("the coordinator stops".to_owned());
+            return Err("the coordinator is stopping".to_owned());
         }
         let mut last = self.last.lock().await;
         if let Some((when, verdict)) = &*last
@@ -70,15 +70,15 @@ mod tests {
         assert_eq!(health.look().await, Ok(()));
         let revision = store.revision();
         assert_eq!(health.look().await, Ok(()));
-        assert_eq!(store.revision(), revision, "asked again at once");
+        assert_eq!(store.revision(), revision, "the result is cached");
         store.close().await;
         tokio::time::pause();
         tokio::time::advance(KEPT).await;
-        // The store's thread has a time of its own, which a paused clock would overtake.
+        // The writer thread runs in real time, which a paused clock would overtake.
         tokio::time::resume();
         let why = health.look().await.unwrap_err();
         assert!(why.contains("the store is closed"), "{why}");
         shutdown.cancel();
-        assert_eq!(health.look().await.unwrap_err(), "the coordinator stops");
+        assert_eq!(health.look().await.unwrap_err(), "the coordinator is stopping");
     }
 }

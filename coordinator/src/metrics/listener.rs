@@ -1,4 +1,4 @@
-//! Plain HTTP/1.1 with bounds: few connections, small requests, one answer each, and an end to all of it.
+//! A minimal HTTP/1.1 server: few connections, small requests, one response per connection, and timeouts.
 
 use super::collect::collect;
 use super::health::Health;
@@ -19,15 +19,15 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Some Prometheus servers and a load balancer's probes; more wait in the kernel's queue.
+/// Enough for several Prometheus servers and load balancer probes. Further connections wait in the listen backlog.
 const CONNECTIONS: usize = 16;
-/// For a request's lines: a scrape sends less than 1 KiB. The least that hyper takes.
+/// The smallest buffer that hyper accepts. A scrape request is smaller than 1 KiB.
 const REQUEST_BYTES: usize = 8 * 1024;
 const HEADERS: usize = 32;
 const HEADER_LIMIT: Duration = Duration::from_secs(5);
-/// For one connection as a whole; Prometheus gives up after 10 s.
+/// The lifetime of a connection. Prometheus gives up after 10 s.
 const LIMIT: Duration = Duration::from_secs(15);
-/// After an error that lasts, such as too many open files. Connections that end cannot be waited for from here.
+/// The backoff after a persistent accept error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 struct Served {
@@ -35,13 +35,12 @@ struct Served {
     health: Health,
 }
 
-/// Until `shutdown`.
 pub async fn serve(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
     let health = Health::new(Arc::clone(&parts.store), shutdown.clone());
     let served = Arc::new(Served { parts, health });
     let places = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        // Never closed, so there is always a permit to come.
+        // The semaphore is never closed.
         let Ok(place) = Arc::clone(&places).acquire_owned().await else {
             return;
         };
@@ -61,7 +60,7 @@ pub async fn serve(parts: Parts, listener: TcpListener, shutdown: CancellationTo
         let shutdown = shutdown.clone();
         tokio::spawn(async move {
             let work = timeout(LIMIT, connection(stream, served));
-            // What went wrong is the other side's to notice.
+            // Errors are left for the client to report.
             let _ = shutdown.run_until_cancelled(work).await;
             drop(place);
         });
@@ -83,10 +82,10 @@ async fn connection(stream: TcpStream, served: Arc<Served>) -> Result<(), hyper:
         .await
 }
 
-/// A request's body is not looked at.
+/// Ignores the request body.
 async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
-        let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
+        let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n");
         let allowed = http::HeaderValue::from_static("GET, HEAD");
         refused.headers_mut().insert(ALLOW, allowed);
         return refused;
@@ -99,7 +98,7 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
                 plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{problem}\n"))
             }
         },
-        // Whoever starts it anew when this fails does not do so over a full disk.
+        // Liveness ignores the store, so that a full disk does not cause restarts.
         "/livez" => plain(StatusCode::OK, "ok\n"),
         "/healthz" if served.parts.tenure.newer().is_some() => {
             plain(StatusCode::SERVICE_UNAVAILABLE, format!("{SUPERSEDED}\n"))
@@ -110,7 +109,7 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
         },
         _ => plain(
             StatusCode::NOT_FOUND,
-            "there are /metrics, /healthz and /livez\n",
+            "the available paths are /metrics, /healthz and /livez\n",
         ),
     }
 }
@@ -118,7 +117,7 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
 fn text(parts: &Parts) -> Result<String, Problem> {
     let mut text = String::new();
     let encoded = encode(&mut text, &collect(parts)?);
-    encoded.map_err(|_| Problem::new("metrics", "the metrics cannot be written down"))?;
+    encoded.map_err(|_| Problem::new("metrics", "cannot encode the metrics"))?;
     Ok(text)
 }
 

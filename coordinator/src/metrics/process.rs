@@ -1,11 +1,11 @@
-//! What the system says of this process, under the names that every Prometheus client library gives it.
+//! Process metrics, under the standard names of the Prometheus client libraries.
 
 use nix::unistd::{SysconfVar, sysconf};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-/// What cannot be read is left out.
+/// Omits the values that cannot be read.
 pub fn register(registry: &mut Registry) {
     if let Some(resident) = resident() {
         registry.register(
@@ -22,7 +22,7 @@ pub fn register(registry: &mut Registry) {
         );
     }
     if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
-        // One of them is the folder that is being read.
+        // One descriptor is the directory being read.
         let open = files.count().saturating_sub(1) as u64;
         registry.register(
             "process_open_fds",
@@ -38,7 +38,7 @@ fn resident() -> Option<u64> {
     Some(pages * number(SysconfVar::PAGE_SIZE)?)
 }
 
-/// The name before the times may hold anything, and ends with the last bracket.
+/// The command name in `/proc/self/stat` may contain any character, and ends at the last parenthesis.
 fn cpu() -> Option<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();

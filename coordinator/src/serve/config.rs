@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// The enrolment port is this far above the other one, unless it is given.
+/// The default offset of the enrollment port from the main port.
 const ENROLL_OFFSET: u16 = 1;
-/// What `quorate init` sets: only this machine may ask.
+/// The metrics address that `quorate init` configures.
 pub const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7446);
 const MAX_CONFIG_BYTES: usize = 64 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// host:port under which agents and operators reach this coordinator.
+    /// The host:port at which agents and operators reach this coordinator.
     pub advertise: String,
-    /// Where else it is reached: agents dial all of them in turn.
+    /// Additional addresses. Agents try all of them in turn.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advertise_also: Vec<String>,
     pub listen: SocketAddr,
-    /// Of the enrolment; by default the port above.
+    /// Defaults to the port after that of `listen`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enroll_listen: Option<SocketAddr>,
-    /// host:port under which new nodes reach the enrolment first; by default the advertised host and the enrolment's port.
+    /// The host:port that new nodes try first for enrollment. Defaults to the advertised host and the enrollment port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enroll_advertise: Option<String>,
-    /// Where monitoring asks, over plain HTTP; none: nowhere.
+    /// The plain HTTP address of the metrics and health endpoints. They are disabled if it is unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
     pub state_dir: PathBuf,
@@ -44,7 +44,7 @@ impl Config {
         let wrong = |cause: String| {
             Problem::new(
                 "invalid-config",
-                "the coordinator's configuration is not usable",
+                "the coordinator's configuration is invalid",
             )
             .because(cause)
             .next("correct it: man quorate-coordinator-file")
@@ -73,13 +73,13 @@ impl Config {
         if let Some(address) = self.enroll_listen {
             return Ok(address);
         }
-        // Port 0 asks the system for any port.
+        // Port 0 lets the system choose a port.
         let port = match self.listen.port() {
             0 => Some(0),
             port => port.checked_add(ENROLL_OFFSET),
         };
         let port = port.ok_or_else(|| {
-            Problem::new("invalid-config", "there is no port above that of `listen`")
+            Problem::new("invalid-config", "the port of `listen` is too high to derive the enrollment port from it")
                 .next("set enroll_listen")
         })?;
         Ok(SocketAddr::new(self.listen.ip(), port))
@@ -90,7 +90,7 @@ impl Config {
         std::iter::once(&self.advertise).chain(&self.advertise_also)
     }
 
-    /// The same with the enrolment's beside each.
+    /// Every advertised address with its enrollment address.
     pub fn addresses(&self) -> Result<Vec<Address>, Problem> {
         let port = self.enroll_listen()?.port();
         let beside = |session: &String| {
@@ -107,7 +107,7 @@ impl Config {
         Ok(addresses)
     }
 
-    /// Their hosts: the names of the serving certificate.
+    /// The advertised hosts, which become SANs of the serving certificate.
     pub fn hosts(&self) -> Result<Vec<String>, Problem> {
         self.advertised()
             .map(|address| Ok(parse_endpoint(address)?.host))

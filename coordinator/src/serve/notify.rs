@@ -1,4 +1,4 @@
-//! What systemd is told: ready, alive, stopping. Without systemd nothing happens.
+//! systemd notifications: ready, watchdog and stopping. They do nothing without systemd.
 
 use crate::sessions::Sessions;
 use sd_notify::NotifyState;
@@ -13,8 +13,7 @@ pub fn stopping() {
     tell(&[NotifyState::Stopping]);
 }
 
-/// Says that we are alive twice in each period that systemd grants. Looks through the sessions before, so that a
-/// daemon whose tasks wait for each other for ever is restarted.
+/// Pings the systemd watchdog twice per period. It takes the sessions lock first, so that a deadlocked daemon is restarted.
 pub async fn watchdog(sessions: Arc<Sessions>) {
     let Some(period) = sd_notify::watchdog_enabled() else {
         return;
@@ -30,6 +29,6 @@ pub async fn watchdog(sessions: Arc<Sessions>) {
 
 fn tell(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        tracing::warn!(%error, "cannot tell systemd");
+        tracing::warn!(%error, "cannot notify systemd");
     }
 }

@@ -1,4 +1,4 @@
-//! A whole coordinator on the loopback, with real TLS.
+//! Tests of a whole coordinator on the loopback interface, with real TLS.
 
 mod access;
 mod bench;

@@ -1,4 +1,4 @@
-//! The service of the agents.
+//! The gRPC service for agents.
 
 mod fetch;
 mod session;
@@ -38,7 +38,7 @@ impl AgentService {
         }
     }
 
-    /// The node that calls, by its certificate alone.
+    /// Identifies the calling node by its certificate alone.
     fn node<T>(&self, request: &Request<T>) -> Result<(Node, SocketAddr), Problem> {
         let (caller, address) = caller(request)?;
         let node = self
@@ -46,8 +46,8 @@ impl AgentService {
             .authority
             .node(&caller.identity.id)?
             .ok_or_else(|| {
-                Problem::new("denied-node", "this node is not known here any more")
-                    .next("enrol it again with a new token")
+                Problem::new("denied-node", "this node is no longer enrolled")
+                    .next("enroll it again with a new token")
             })?;
         let node = Node {
             id: node.id,
@@ -57,11 +57,11 @@ impl AgentService {
     }
 }
 
-/// Set by the listener; the authorization layer has let no request without it through.
+/// The listener sets the caller, and the authorization layer rejects requests without one.
 pub fn caller<T>(request: &Request<T>) -> Result<(Arc<Caller>, SocketAddr), Problem> {
     let peer = request.extensions().get::<Peer>();
     let caller = peer.and_then(|peer| Some((peer.caller.clone()?, peer.address)));
-    caller.ok_or_else(|| Problem::new("unauthenticated-certificate", "the call has no certificate"))
+    caller.ok_or_else(|| Problem::new("unauthenticated-certificate", "the call has no client certificate"))
 }
 
 #[tonic::async_trait]
@@ -84,7 +84,7 @@ impl Agent for AgentService {
             self.shutdown.child_token(),
         );
         tokio::spawn(serve);
-        // The welcome goes in one packet with the answer's headers.
+        // Send the welcome in the same packet as the response headers.
         let first = outbox.recv().await;
         Ok(Response::new(SessionStream { first, outbox }))
     }
@@ -115,15 +115,15 @@ impl Agent for AgentService {
             Some(Part::Data(_)) | None => None,
         };
         let to = to.ok_or_else(|| {
-            let problem = Problem::new("missing-transfer", "nobody waits for this snapshot");
-            to_status(problem.because("who asked for it has left"))
+            let problem = Problem::new("missing-transfer", "no client is waiting for this snapshot");
+            to_status(problem.because("the client that requested it has disconnected"))
         })?;
         while let Some(part) = parts.message().await? {
             let Some(Part::Data(data)) = part.part else {
                 continue;
             };
             if to.send(Ok(FileChunk { data })).await.is_err() {
-                let problem = Problem::new("missing-transfer", "who asked for it has left");
+                let problem = Problem::new("missing-transfer", "the client that requested the snapshot has disconnected");
                 return Err(to_status(problem));
             }
         }
@@ -144,7 +144,7 @@ impl Agent for AgentService {
     }
 }
 
-/// What waits for an agent, as the messages of its stream.
+/// The stream of messages to one agent.
 pub struct SessionStream {
     first: Option<Box<CoordinatorMessage>>,
     outbox: Outbox,

@@ -1,4 +1,4 @@
-//! Who may call what: one table, asked before any service sees a request. A method that is not in it is refused.
+//! The table of which roles may call which methods. It is checked before any service sees a request, and unlisted methods are denied.
 
 use super::connection::{Caller, Peer};
 use super::status::to_status;
@@ -16,9 +16,8 @@ use tower::{Layer, Service};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// Without a certificate.
+    /// No certificate is required.
     Anybody,
-    /// Only nodes.
     Agents,
     /// Viewers and above.
     Readers,
@@ -27,7 +26,7 @@ pub enum Allowed {
     Admins,
 }
 
-/// What a superseded coordinator still does, besides what readers may ask: its state is worth having, and its nodes' packages.
+/// The methods that a superseded coordinator still serves besides the read-only ones, so that its state and artifacts stay available.
 const WITHOUT_TENURE: [&str; 4] = [
     "/quorate.v1.Agent/Session",
     "/quorate.v1.Agent/FetchArtifact",
@@ -88,16 +87,16 @@ pub const METHODS: [(&str, Allowed); 49] = [
     ("/quorate.v1.Operator/CreateUser", Allowed::Admins),
     ("/quorate.v1.Operator/RevokeUser", Allowed::Admins),
     ("/quorate.v1.Operator/ListAudit", Allowed::Admins),
-    // It holds every secret of a cluster.
+    // A snapshot contains every secret of the cluster.
     ("/quorate.v1.Operator/ExportSnapshot", Allowed::Admins),
-    // It holds the authority's key.
+    // A backup contains the CA's private key.
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
-    // It gives up what other members may hold.
+    // Recovery discards data that other members may hold.
     ("/quorate.v1.Operator/Recover", Allowed::Admins),
 ];
 
 impl Allowed {
-    /// None: no certificate.
+    /// `role` is `None` for a caller without a certificate.
     pub fn admits(self, role: Option<Role>) -> bool {
         match self {
             Allowed::Anybody => true,
@@ -109,7 +108,7 @@ impl Allowed {
     }
 }
 
-/// Whether a superseded coordinator refuses it.
+/// Whether a superseded coordinator rejects the method.
 pub fn needs_tenure(path: &str, allowed: Allowed) -> bool {
     allowed != Allowed::Readers && !WITHOUT_TENURE.contains(&path)
 }
@@ -121,12 +120,12 @@ pub fn rule(path: &str) -> Option<Allowed> {
         .map(|(_, allowed)| *allowed)
 }
 
-/// Of a certificate that was good when the connection began.
+/// The error for a certificate that expired or was revoked after the connection was opened.
 fn over(caller: &Caller, code: &str, what: &str) -> Problem {
     let next = match caller.identity.role {
-        Role::Agent => "enrol again with a new token: quorate-agent enroll --force TOKEN",
+        Role::Agent => "enroll again with a new token: quorate-agent enroll --force TOKEN",
         Role::Admin | Role::Operator | Role::Viewer | Role::Coordinator => {
-            "let an admin make a new one: quorate user create NAME --role ROLE -o context.yaml"
+            "ask an admin for a new certificate: quorate user create NAME --role ROLE -o context.yaml"
         }
     };
     Problem::new(code, what).next(next)
@@ -151,7 +150,7 @@ impl Authorize {
             .get::<Peer>()
             .and_then(|peer| peer.caller.as_deref());
         let unknown = || {
-            Problem::new("denied-method", "this call is not known here")
+            Problem::new("denied-method", "the coordinator does not know this method")
                 .next("install the same version of quorate on both sides")
         };
         let allowed = rule(path).ok_or_else(unknown)?;
@@ -178,13 +177,13 @@ impl Authorize {
                 Some(_) | None => Ok(()),
             };
         }
-        let who = caller.map_or("a caller without certificate".to_owned(), |caller| {
+        let who = caller.map_or("a caller without a certificate".to_owned(), |caller| {
             caller.identity.to_string()
         });
         Err(
-            Problem::new("denied-role", format!("{who} may not do this"))
+            Problem::new("denied-role", format!("{who} is not allowed to call this method"))
                 .at(path.rsplit('/').next().unwrap_or_default())
-                .next("use a context of a user with the needed role"),
+                .next("use the context of a user with the required role"),
         )
     }
 }
@@ -274,7 +273,7 @@ mod tests {
         assert_eq!(rule("/quorate.v1.Operator/NewOne"), None);
     }
 
-    /// By what each does, apart from the table.
+    /// Classifies the methods by name, independently of the table.
     #[test]
     fn who_was_superseded_changes_nothing() {
         let changes = [
@@ -289,7 +288,7 @@ mod tests {
         }
     }
 
-    /// The matrix as it was decided, method by method, apart from the table.
+    /// Spells out the intended permissions independently of the table.
     #[test]
     fn every_role_on_every_method() {
         let reads = [

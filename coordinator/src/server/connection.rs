@@ -1,4 +1,4 @@
-//! A connection after its handshake, and who is on the other side.
+//! An established TLS connection and the identity of its peer.
 
 use super::gate::{Gate, Pass};
 use quorate_pki::{Identity, Role, inspect_der};
@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_rustls::server::TlsStream;
 
-/// In every request of the connection.
+/// Attached to every request on the connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub address: SocketAddr,
@@ -18,7 +18,7 @@ pub struct Peer {
     pub caller: Option<Arc<Caller>>,
 }
 
-/// From the certificate, after the handshake has verified it.
+/// The identity in the verified client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub identity: Identity,
@@ -45,12 +45,12 @@ impl Caller {
 }
 
 pub struct Connection {
-    /// Boxed: it is over a kilobyte, and a task has room for it in each of its states.
+    /// Boxed, because it is over a kilobyte and a task reserves room for it in each of its states.
     pub stream: Box<TlsStream<TcpStream>>,
-    /// That watches its socket, and so is to serve it.
+    /// The runtime that polls the socket, and therefore must serve the connection.
     pub runtime: Handle,
     pub peer: Peer,
-    /// Of its source, and of its node if it is an agent's.
+    /// The permits of the source address and, for an agent, of its node.
     pub pass: (Pass<IpAddr>, Option<Pass<String>>),
 }
 
@@ -67,7 +67,7 @@ impl Connection {
             let problem = || {
                 Problem::new(
                     "exhausted-connections",
-                    format!("{} has too many", it.identity),
+                    format!("{} has too many connections", it.identity),
                 )
             };
             nodes.enter(it.identity.id.clone()).ok_or_else(problem)

@@ -1,4 +1,4 @@
-//! The service for machines that have no certificate yet.
+//! The gRPC service that enrolls machines without a certificate.
 
 use super::connection::Peer;
 use super::status::to_status;

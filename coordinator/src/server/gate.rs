@@ -1,5 +1,4 @@
-//! How many connections, handshakes and downloads there may be, in all and of one source (an address,
-//! or an IPv6 subnet) or node.
+//! Limits on concurrent connections, handshakes and downloads, in total and per source (an address or IPv6 subnet) or node.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -7,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections that have said nothing yet.
+    /// Connections that have not sent a ClientHello yet.
     pub silent: Bound,
-    /// That have said hello, and wait for their turn or have it.
+    /// Agent handshakes that are queued or running.
     pub waiting: Bound,
-    /// Likewise, of those who are no agents.
+    /// Operator handshakes that are queued or running.
     pub operators: Bound,
     pub connections: Bound,
 }
@@ -23,9 +22,9 @@ pub struct Bound {
 }
 
 impl Limits {
-    /// Agents may all come through one address, and come back all at once. A half-open handshake costs about 10 KiB, so all of them
-    /// together stay below 100 MiB. As many wait as two slow processors serve within the time that agents wait for, at a millisecond
-    /// each, and half of them through one address. Connections are bound by open files.
+    /// All agents may share one address and reconnect at once. A half-open handshake takes about 10 KiB, so the total stays below 100 MiB.
+    /// The queue holds as many handshakes as two slow CPUs finish, at a millisecond each, before agents time out; one address may use half
+    /// of it. Connections are limited by file descriptors.
     pub const MUTUAL: Limits = Limits {
         silent: Bound {
             total: 4096,
@@ -44,7 +43,7 @@ impl Limits {
             each: 25_000,
         },
     };
-    /// Anybody may open these, and none lives for longer than half a minute.
+    /// These connections are unauthenticated, and last at most half a minute.
     pub const ENROLLMENT: Limits = Limits {
         silent: Bound {
             total: 1024,
@@ -54,7 +53,7 @@ impl Limits {
             total: 1024,
             each: 256,
         },
-        // Nobody there has shown who they are.
+        // Operators do not use this listener.
         operators: Bound { total: 0, each: 0 },
         connections: Bound {
             total: 2048,
@@ -63,14 +62,14 @@ impl Limits {
     };
 }
 
-/// Connections by who has shaken hands, so that no agent takes all: it has one for its session, one for each download and transfer, and
-/// for half a minute those of before a crash.
+/// The limit on one agent's connections. It needs one for its session and one per download or transfer, and connections from before a crash
+/// linger for half a minute.
 pub const OF_A_NODE: Bound = Bound {
     total: usize::MAX,
     each: 32,
 };
 
-/// Who is counted: a source, or a node by its id.
+/// What a limit is counted by: a source address or a node ID.
 pub trait Who: Clone + Eq + Hash {}
 impl<T: Clone + Eq + Hash> Who for T {}
 
@@ -85,7 +84,7 @@ struct Inside<W> {
     by_who: HashMap<W, usize>,
 }
 
-/// A place; given back when dropped.
+/// Released when dropped.
 pub struct Pass<W: Who> {
     gate: Gate<W>,
     who: W,

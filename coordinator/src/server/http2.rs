@@ -1,5 +1,5 @@
-//! HTTP/2 on connections that have shaken hands, by hyper itself. Tonic's server around it has a task of 8 KiB for each, and cuts an old
-//! one without telling its client first.
+//! Serves HTTP/2 on established connections with hyper directly. tonic's server needs an 8 KiB task per connection, and closes old
+//! connections without notifying the client.
 
 use super::authorize::Authorized;
 use super::connection::{Connection, Peer};
@@ -17,22 +17,21 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::Service;
 
-/// Calls at a time on one connection: a session, some fetches, a renewal.
+/// Concurrent calls per connection: a session, some downloads and a renewal.
 const MAX_STREAMS: u32 = 64;
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
-/// Of a listener's connections.
 #[derive(Clone, Copy)]
 pub struct Terms {
-    /// Then the client is told to take another.
+    /// After this time the client is sent a GOAWAY.
     pub age: Duration,
-    /// For the calls that are under way then.
+    /// The time that running calls get after the GOAWAY.
     pub grace: Duration,
-    /// Bytes under way to us on one stream; twice as many on a connection.
+    /// The receive window of a stream. That of a connection is twice as large.
     pub window: u32,
 }
 
-/// Until `shutdown`, then until the calls under way have ended or their grace has.
+/// Serves until `shutdown`, then until the running calls finish or their grace period ends.
 pub async fn serve(
     mut connections: mpsc::Receiver<Connection>,
     services: Authorized<Routes>,
@@ -51,7 +50,7 @@ pub async fn serve(
         .max_header_list_size(MAX_HEADER_BYTES);
     let tasks = TaskTracker::new();
     while let Some(Some(connection)) = shutdown.run_until_cancelled(connections.recv()).await {
-        // A token of its own: each look at one takes its lock.
+        // Use a child token, because every poll of a token takes its lock.
         let shutdown = shutdown.child_token();
         let runtime = connection.runtime.clone();
         let served = one(&builder, connection, services.clone(), terms, shutdown);
@@ -76,16 +75,16 @@ fn one(
         let _pass = pass;
         match timeout(terms.age, shutdown.run_until_cancelled(&mut served)).await {
             Ok(Some(Ok(()))) => return,
-            Ok(Some(Err(error))) => return tracing::debug!(%error, "a connection broke"),
+            Ok(Some(Err(error))) => return tracing::debug!(%error, "a connection failed"),
             Ok(None) | Err(_) => served.as_mut().graceful_shutdown(),
         }
         if timeout(terms.grace, served).await.is_err() {
-            tracing::debug!("closed a connection whose calls did not end");
+            tracing::debug!("closed a connection whose calls did not finish in time");
         }
     }
 }
 
-/// Of one connection.
+/// The service of one connection.
 struct Calls {
     services: Authorized<Routes>,
     peer: Peer,

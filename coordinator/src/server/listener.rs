@@ -1,8 +1,7 @@
-//! Accepts connections. Handshakes run in tasks of their own, so that a slow one holds up nobody, and each takes the
-//! TLS configuration of its moment.
+//! Accepts TLS connections. Each handshake runs in its own task, with the current TLS configuration, so a slow one blocks no other.
 //!
-//! All agents may come back at once. They wait for their turn, so many of them that none waits for longer than it has patience, and the
-//! others are told to come later, before any arithmetic. Operators have turns, places and threads of their own.
+//! All agents may reconnect at once. Only as many are queued as can be served before they time out; the others are rejected before any
+//! cryptography runs. Operators have their own queue, limits and threads.
 
 use super::connection::Connection;
 use super::gate::{Gate, Limits, OF_A_NODE, Pass};
@@ -24,20 +23,19 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::{StartHandshake, TlsStream};
 use tokio_util::sync::CancellationToken;
 
-/// A client's first packet follows the connection at once; one lost packet or two take a second.
+/// A client sends its ClientHello immediately. One or two lost packets delay it by a second.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// From the connection to the end of its handshake, the wait for its turn included. Clients give up after ten seconds: what comes
-/// later is arithmetic for nobody.
+/// Includes the time in the queue. Clients give up after ten seconds, so a later handshake would be wasted.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(9);
-/// Connections that have shaken hands and wait to be served.
+/// The capacity of the queue of established connections.
 const READY: usize = 256;
-/// Connections that the kernel keeps for us while we are busy: all agents may come back at once.
+/// The listen backlog is large because all agents may reconnect at once.
 const BACKLOG: u32 = 4096;
-/// After an error that lasts, such as too many open files. Connections that end cannot be waited for from here.
+/// The backoff after a persistent accept error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// People and scripts: few, and quick to shake hands with.
+/// Operators are few, so two concurrent handshakes are enough.
 const OPERATORS_AT_ONCE: usize = 2;
-/// A fatal alert, "internal error", in the clear as all of TLS is before the server's first words: not yours to mend, come again.
+/// A fatal `internal_error` TLS alert, which tells the client to retry. It is sent in plain text, like everything before the ServerHello.
 const BUSY: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
 pub fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
@@ -45,13 +43,13 @@ pub fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    // So that a restart does not wait for connections of the one before.
+    // Do not let connections of the previous process delay a restart.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
-/// Until `shutdown`. A failed handshake is only the end of that connection.
+/// Accepts connections until `shutdown`. A failed handshake affects only its own connection.
 pub fn accept(
     listener: TcpListener,
     config: impl Fn() -> Arc<ServerConfig> + Send + Sync + 'static,
@@ -65,14 +63,14 @@ pub fn accept(
         let open = Gate::new(limits.connections);
         let door = Arc::new(Door::new(limits, config, operators, ready));
         loop {
-            // Thousands may be waiting, and each becomes a task that would be before the next order.
+            // Thousands of connections may be waiting. Yield, so that their tasks do not all run before the next order.
             tokio::task::yield_now().await;
             let accepted = tokio::select! {
                 () = shutdown.cancelled() => return,
                 accepted = listener.accept() => accepted,
             };
             let (stream, address) = match accepted {
-                // An IPv4 address that came in over an IPv6 socket counts as what it is.
+                // Treat an IPv4-mapped IPv6 address as IPv4.
                 Ok((stream, from)) => (
                     stream,
                     SocketAddr::new(from.ip().to_canonical(), from.port()),
@@ -95,7 +93,6 @@ pub fn accept(
     connections
 }
 
-/// What handshakes go through.
 struct Door<C> {
     config: C,
     agents: Lane,
@@ -110,10 +107,10 @@ struct Lane {
     runtime: Handle,
 }
 
-/// A client that has said hello, and its places.
+/// A client that has sent its ClientHello, with its permits.
 struct Greeted {
     hello: Accepted,
-    /// Of no runtime, on its way to that of its lane.
+    /// Detached from any runtime, so that it can move to the runtime of its lane.
     socket: std::net::TcpStream,
     address: SocketAddr,
     begun: Instant,
@@ -130,7 +127,7 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
             ready,
             agents: Lane {
                 waiting: Gate::new(limits.waiting),
-                // Each kind of step has as many.
+                // The throttle has two queues with this many permits each.
                 turns: Turns::new(agents.metrics().num_workers().div_ceil(2)),
                 runtime: agents,
             },
@@ -150,7 +147,7 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
         pass: Pass<IpAddr>,
     ) -> Option<()> {
         let (begun, underway) = (Instant::now(), meters::handshake());
-        // Messages are small and answers are waited for.
+        // Messages are small and latency matters.
         let _ = stream.set_nodelay(true);
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
         let hello = said(timeout_at(begun + HELLO_TIMEOUT, hello).await, address)?;
@@ -188,7 +185,7 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
         self.ready.send(connection).await.ok()
     }
 
-    /// What a client says of itself before it has shown who it is: good for where it waits, and for nothing else.
+    /// Chooses the lane by ALPN. The client is not authenticated yet, so this must affect nothing but queueing.
     fn lane(&self, hello: &ClientHello<'_>) -> &Lane {
         let mut protocols = hello.alpn().into_iter().flatten();
         match protocols.any(|name| name == OPERATOR) {
@@ -208,17 +205,17 @@ fn said<T, E>(outcome: Result<Result<T, Error>, E>, address: SocketAddr) -> Opti
         }
         Err(_) => {
             METERS.refused("late");
-            tracing::info!(%address, "handshake took too long");
+            tracing::info!(%address, "handshake timed out");
             None
         }
     }
 }
 
-/// It fits an empty socket's buffer; who does not get it comes again as after any broken connection.
+/// The alert fits into an empty socket buffer. A client that misses it retries as after any failed connection.
 fn turn_away(stream: TcpStream, address: SocketAddr) {
     METERS.refused("busy");
     let _ = stream.into_std().and_then(|mut it| it.write(&BUSY));
-    tracing::debug!(%address, "too many connections or handshakes, turned one away");
+    tracing::debug!(%address, "rejected a connection: too many connections or handshakes");
 }
 
 fn connection(

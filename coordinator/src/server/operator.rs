@@ -1,4 +1,4 @@
-//! The service of people and scripts. One concern a file; what is about clusters goes to the engine.
+//! The gRPC service for operators. Calls about clusters are forwarded to the engine.
 
 mod artifacts;
 mod audit;
@@ -33,7 +33,7 @@ impl OperatorService {
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// The caller as the audit trail names it, and what is asked.
+/// Splits a request into the caller's name for the audit log and the message.
 fn open<T>(request: Request<T>) -> Result<(String, T), Status> {
     let (caller, _) = caller(&request).map_err(to_status)?;
     Ok((caller.identity.to_string(), request.into_inner()))

@@ -1,14 +1,14 @@
-//! A problem on the wire: a status with the whole problem in its details, and back.
+//! Converts between a `Problem` and a gRPC status that carries it in its details.
 
 use prost::Message;
 use quorate_proto::v1::Problem;
 use std::error::Error;
 use tonic::{Code, Status};
 
-/// Statuses travel in headers, which are bounded; nothing that helps a person is longer.
+/// A status travels in size-limited headers. No useful message is longer than this.
 const MAX_PART: usize = 1500;
 
-/// What a code that begins with a word means to the protocol. A code without such a word is a refusal.
+/// The gRPC code for each prefix of a problem code. The default is `FailedPrecondition`.
 const CODES: [(&str, Code); 17] = [
     ("conflict-", Code::Aborted),
     ("denied-", Code::PermissionDenied),
@@ -39,7 +39,7 @@ pub fn to_status(problem: Problem) -> Status {
     Status::with_details(code, problem.what, details.into())
 }
 
-/// What a caller shows of a status: the coordinator's own problem, or the cause that the transport met.
+/// Extracts the coordinator's problem from a status, or describes the transport error.
 pub fn problem(status: &Status) -> Problem {
     match Problem::decode(status.details()) {
         Ok(problem) if !problem.code.is_empty() => problem,
@@ -54,7 +54,7 @@ fn without_details(status: &Status) -> Problem {
         causes.push(error.to_string());
         next = error.source();
     }
-    // The alert of the TLS layer is the last link of the chain, and what matters.
+    // A TLS alert is the root cause, at the end of the error chain.
     let alert = causes.iter().find_map(|cause| known_alert(cause));
     if let Some((code, what, hint)) = alert {
         return Problem::new(code, what)
@@ -79,7 +79,7 @@ fn without_details(status: &Status) -> Problem {
         ),
         Code::Unimplemented => Problem::new(
             "version-mismatch",
-            "the coordinator does not know this call",
+            "the coordinator does not know this method",
         )
         .next("install the same version of quorate on both sides"),
         Code::Ok
@@ -117,19 +117,19 @@ fn known_alert(cause: &str) -> Option<(&'static str, &'static str, &'static str)
         (
             "CertificateRequired",
             "unauthenticated-certificate",
-            "the coordinator asks for a certificate",
+            "the coordinator requires a client certificate",
             "check the context file",
         ),
         (
             "UnknownCA",
             "unauthenticated-authority",
-            "the coordinator does not know the authority of your certificate",
+            "the coordinator does not trust the CA of your certificate",
             "check that the context file belongs to this coordinator",
         ),
         (
             "UnknownIssuer",
             "unauthenticated-coordinator",
-            "the coordinator's certificate is of another authority",
+            "the coordinator's certificate was issued by another CA",
             "check that the context file belongs to this coordinator",
         ),
     ];

@@ -1,13 +1,14 @@
-//! The one thread that serves all agents. Each of their messages passes through two or three tasks, and a runtime of several threads wakes
-//! another thread for each step: that doubles what a session costs. Here no round of a large cluster holds up a heartbeat either.
+//! The single-threaded runtime that serves all agents. Each agent message passes through two or three tasks, and a multi-threaded runtime
+//! would wake another thread for each hop, which doubles the cost of a session. A separate thread also keeps long reconcile rounds from
+//! delaying heartbeats.
 //!
-//! Nothing that takes more than a millisecond belongs on it.
+//! Nothing that takes more than a millisecond may run on it.
 
 use std::io::Result;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// Ends when this is dropped, with all its tasks.
+/// Dropping this stops the thread and all its tasks.
 pub struct AgentsThread {
     pub runtime: Handle,
     _end: oneshot::Sender<()>,

@@ -1,4 +1,4 @@
-//! Files on their way from a node to an operator: passed on piece by piece, never kept.
+//! Relays files from a node to an operator in chunks, without storing them.
 
 use quorate_proto::v1::{FileChunk, Problem};
 use std::collections::BTreeMap;
@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// At a time, in all: each holds some pieces in memory.
+/// Each transfer buffers a few chunks in memory.
 const AT_ONCE: usize = 8;
-/// Pieces between the two connections; beyond it the node waits for the operator.
+/// The number of buffered chunks. When the buffer is full, the node waits for the operator.
 const BETWEEN: usize = 4;
 
 pub type Sender = mpsc::Sender<Result<FileChunk, Status>>;
@@ -21,7 +21,7 @@ pub struct Transfers {
 
 struct Waiting {
     node: String,
-    /// None: the node sends already.
+    /// `None` once the node has started to send.
     to: Option<Sender>,
 }
 
@@ -32,13 +32,13 @@ pub struct Transfer {
 }
 
 impl Transfers {
-    /// For what this node will send. The sender is for who has to tell that it cannot.
+    /// Registers a transfer from this node. The caller can use the returned sender to report a failure.
     pub fn open(&self, node: &str) -> Result<(Transfer, Sender, Receiver), Problem> {
         let mut waiting = lock(&self.waiting);
         if waiting.len() >= AT_ONCE {
             return Err(Problem::new(
                 "exhausted-transfers",
-                format!("{AT_ONCE} files are being sent already"),
+                format!("{AT_ONCE} transfers are already running"),
             )
             .next("try again when they are done"));
         }
@@ -56,7 +56,7 @@ impl Transfers {
         Ok((transfer, to, receiver))
     }
 
-    /// Once, and only by the node that was asked.
+    /// Succeeds only once, and only for the expected node.
     pub fn take(&self, id: &str, node: &str) -> Option<Sender> {
         let mut waiting = lock(&self.waiting);
         let entry = waiting.get_mut(id).filter(|entry| entry.node == node)?;

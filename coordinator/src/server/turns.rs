@@ -1,15 +1,15 @@
-//! Turns at the processors. A handshake is half a millisecond of arithmetic, and thousands of them may be waiting for it: as tasks that
-//! are all ready to run they would hold up every order and every call in between by a second.
+//! Throttles CPU-bound futures. A TLS handshake needs half a millisecond of CPU time. If thousands were runnable at once, they would delay
+//! every order and call by a second.
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use tokio::sync::Semaphore;
 
-/// Of each kind of step, so many are ready to run at a time; whoever waits is served in the order of coming.
+/// Limits how many futures are runnable at once. Waiting futures run in FIFO order.
 pub struct Turns {
     begin: Semaphore,
-    /// What was begun is not behind all that is yet to begin.
+    /// Started futures have their own queue, so they do not wait behind all new ones.
     go_on: Semaphore,
 }
 
@@ -21,19 +21,19 @@ impl Turns {
         }
     }
 
-    /// Runs the work to its end. It holds a turn while it computes, and none while it waits for the other side.
+    /// Runs `work` to completion. It holds a permit while it is polled, but not while it waits for the peer.
     pub async fn run<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
         let mut turns = &self.begin;
         loop {
-            // Never closed.
+            // The semaphore is never closed.
             let mut turn = turns.acquire().await.ok();
-            // Behind all else, and after a look at the sockets, which a busy runtime takes only once in 61 tasks.
+            // Let all other tasks run and the sockets be polled, which a busy runtime does only every 61 tasks.
             tokio::task::yield_now().await;
             let mut polled = false;
             let step = poll_fn(|context| {
                 if std::mem::replace(&mut polled, true) {
-                    return Poll::Ready(None); // it was woken: the next turn is due
+                    return Poll::Ready(None); // Woken: queue for the next permit.
                 }
                 let step = work.as_mut().poll(context);
                 turn.take();
@@ -54,7 +54,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::task::{JoinSet, yield_now};
 
-    /// A step that takes a while, as arithmetic does: every other task gets to run in between.
+    /// Simulates CPU-bound steps, and yields between them.
     async fn steps(count: usize, now: &AtomicUsize, most: &AtomicUsize) {
         for _ in 0..count {
             let inside = now.fetch_add(1, Ordering::SeqCst) + 1;
@@ -75,7 +75,7 @@ mod tests {
             set.spawn(async move { turns.run(steps(4, &now, &most)).await });
         }
         set.join_all().await;
-        // One that begins and one that goes on.
+        // One new future and one started future.
         assert!(most.load(Ordering::SeqCst) <= 2);
     }
 

@@ -1,4 +1,4 @@
-//! What sessions tell the engine.
+//! The events that sessions send to the engine.
 
 use super::Share;
 use quorate_proto::v1::{OrderProgress, OrderResult};
@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Instant;
 use zeroize::Zeroizing;
 
-/// A node by both of its names: the minted id of its identity and the name that people use.
+/// A node's generated ID and its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Node {
     pub id: String,
@@ -19,12 +19,12 @@ pub enum Event {
         node: Node,
         share: Share,
     },
-    /// `clean`: the agent said goodbye. Anything else counts as lost.
+    /// `clean` means that the agent said goodbye. Otherwise it counts as lost.
     Disconnected {
         node: Node,
         clean: bool,
     },
-    /// A report is in the node's view that has something new in it, or is waited for.
+    /// The node's view has a report that has changed or that the engine is waiting for.
     Report {
         node: Node,
     },
@@ -32,14 +32,14 @@ pub enum Event {
         node: Node,
         progress: OrderProgress,
     },
-    /// To be acknowledged with `CoordinatorMessage::Acknowledge` once the result is stored; until then the agent keeps it.
+    /// The engine sends `CoordinatorMessage::Acknowledge` once the result is stored. The agent keeps it until then.
     Done {
         node: Node,
         result: Box<OrderResult>,
         sealed: Sealed,
-        /// The first report of the session that was begun after the order's end.
+        /// The sequence number of the session's first report that was started after the order finished.
         report: u64,
-        /// When it came: compared with when reports came.
+        /// The arrival time, for comparison with that of reports.
         at: Instant,
         share: Share,
     },

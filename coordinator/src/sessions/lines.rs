@@ -1,24 +1,24 @@
-//! Lines of progress that were passed on already. An agent that restarts reads the lines of its running orders anew
-//! and sends them under their old numbers; people are to see each once.
+//! Deduplicates progress lines. A restarted agent resends the lines of its running orders under the same sequence numbers, and users should
+//! see each only once.
 
 use quorate_proto::v1::OrderProgress;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Of one node; it runs a few at a time.
+/// Orders tracked per node. A node runs only a few at a time.
 const ORDERS: usize = 8;
-/// Of one order, the newest: a line that was said before all of these may be seen twice.
+/// Lines tracked per order. An older line may be shown twice.
 const LINES: usize = 512;
 
-/// Order -> number -> hash of the line.
+/// The hash of each line, by order ID and sequence number.
 #[derive(Default)]
 pub struct Heard(BTreeMap<String, BTreeMap<u64, u64>>);
 
 impl Heard {
-    /// The same number with another text is new: an order that is run again may count from one.
+    /// A known number with a different text is new, because a rerun order may count from one again.
     pub fn is_new(&mut self, line: &OrderProgress) -> bool {
         if !self.0.contains_key(&line.id) && self.0.len() >= ORDERS {
-            // Identifiers grow with time.
+            // Order IDs sort by age.
             self.0.pop_first();
         }
         let lines = self.0.entry(line.id.clone()).or_default();
@@ -32,7 +32,7 @@ impl Heard {
         true
     }
 
-    /// The order has ended. There may be thousands of nodes that have run some.
+    /// Frees the memory of a finished order.
     pub fn forget(&mut self, order: &str) {
         self.0.remove(order);
     }

@@ -1,14 +1,14 @@
-//! Whether a report has anything new in it. What grows by itself (times, writes, connections) does not count: at rest nothing is decided
-//! from it, and while there is work every report is looked at.
+//! Decides whether a report differs from the previous one. Values that always grow (times, write counters, connections) are ignored: no
+//! decision depends on them while idle, and during an operation every report is processed.
 
 use quorate_proto::v1::{ClusterObjects, EndpointView, EtcdView, LoadBalancerView, NodeReport};
 
-/// Every field is named, so that a new one is thought of. `other` is the newer.
+/// `other` is the newer report. The destructuring makes the compiler point out new fields.
 pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
     let NodeReport {
         sequence: _,
         unix_ms: _,
-        // How the machine is loaded.
+        // Host load changes constantly.
         host: _,
         marks,
         etcd,
@@ -38,7 +38,7 @@ fn both<T>(one: &Option<T>, other: &Option<T>, same: fn(&T, &T) -> bool) -> bool
     }
 }
 
-/// A control plane writes all the time: leases, events.
+/// A control plane writes leases and events constantly.
 fn same_etcd(one: &EtcdView, other: &EtcdView) -> bool {
     let unwritten = |view: &EtcdView| EtcdView {
         raft_index: 0,
@@ -57,7 +57,7 @@ fn same_load_balancer(one: &LoadBalancerView, other: &LoadBalancerView) -> bool 
         problem,
         backends,
         digest,
-        // Only their connections, which are looked at while an address goes.
+        // These are only connection counts, which matter only while an endpoint is being dropped.
         frontends: _,
     } = one;
     *running == other.running
@@ -83,7 +83,7 @@ fn same_endpoint(one: &EndpointView, other: &EndpointView) -> bool {
         && *resolved == other.resolved
 }
 
-/// Not through copies, as `proxies` is as long as the cluster is large.
+/// Compares without cloning, because `proxies` grows with the cluster.
 fn same_objects(one: &ClusterObjects, other: &ClusterObjects) -> bool {
     let ClusterObjects {
         kubeadm_endpoint,
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
     use quorate_proto::v1::{FrontendState, HostFacts, KubeView, Marks};
 
-    /// Of a control plane that is a load balancer too.
+    /// The report of a control plane that is also a load balancer.
     fn report() -> NodeReport {
         NodeReport {
             sequence: 1,

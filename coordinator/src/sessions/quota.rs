@@ -1,16 +1,17 @@
-//! How much of one agent's results and new sessions may wait for the engine. The queues there are everybody's, and count messages, not bytes.
+//! Limits how many of one agent's results and new sessions may wait for the engine. The engine's queues are shared, and count messages
+//! rather than bytes.
 
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// However small they are. An agent runs a few dozen orders at most.
+/// The limit on queued results of any size. An agent runs at most a few dozen orders.
 pub(super) const RESULTS: usize = 256;
 
 #[derive(Clone)]
 pub(super) struct Quota(Arc<Semaphore>);
 
-/// Goes along with an event, and is given back when that has been dealt with.
+/// Travels with an event, and releases the quota when the event has been handled.
 #[derive(Debug, Default)]
 pub struct Share {
     _bytes: Option<OwnedSemaphorePermit>,

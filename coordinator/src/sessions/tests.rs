@@ -34,7 +34,7 @@ async fn a_newer_session_ends_the_older_one() {
     assert!(old.ended.is_cancelled() && !new.ended.is_cancelled());
     assert!(old_outbox.recv().await.is_none());
 
-    // What the old one still says changes nothing.
+    // Messages of the old session are ignored.
     let stale = NodeReport {
         sequence: 1,
         unix_ms: 0,
@@ -146,7 +146,7 @@ async fn an_agent_that_restarted_says_nothing_twice() {
             seen.push(progress.sequence);
         }
     }
-    assert_eq!(seen, [1, 2], "nor does the session that has ended");
+    assert_eq!(seen, [1, 2], "the replaced session's lines are ignored");
 }
 
 #[tokio::test]
@@ -171,7 +171,7 @@ async fn a_report_shows_the_clock_and_the_last_word() {
     );
 }
 
-/// As long as it takes to let them in again.
+/// The spread is the time needed to accept them all again.
 #[tokio::test]
 async fn at_a_stop_agents_are_asked_to_come_back_one_after_the_other() {
     let (sessions, mut events) = Sessions::new();
@@ -226,14 +226,14 @@ async fn a_report_without_news_wakes_nobody_at_rest() {
     }
 }
 
-/// Whoever has that duty stops its pods without an answer.
+/// A node with isolation enabled stops its pods if its heartbeats get no reply.
 #[tokio::test]
 async fn only_who_may_have_to_stop_its_pods_is_answered() {
     let (sessions, _events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
-    assert!(sessions.heartbeat(&session, 0), "a duty from before");
+    assert!(sessions.heartbeat(&session, 0), "an earlier session may have enabled isolation");
     let duty = Some(Isolation::default());
-    // The last one: it has left its cluster, and may not have heard of the end of its duty.
+    // In the last case the node has left its cluster, and may not know that isolation is disabled.
     for (isolation, answered) in [(None, false), (duty, true), (None, true)] {
         let pace = Pace {
             isolation,
@@ -272,7 +272,7 @@ async fn an_agent_that_floods_has_only_its_quota_waiting() {
             sealed: vec![0; bytes],
             report: 0,
         });
-        // Another session brings no other quota.
+        // A new session does not reset the quota.
         let (older, _outbox) = open(&sessions, node("a")).await;
         let (session, _outbox) = open(&sessions, node("a")).await;
         while events.try_recv().is_ok() {}
@@ -287,7 +287,7 @@ async fn an_agent_that_floods_has_only_its_quota_waiting() {
             most
         );
         sessions.done(&session, done).await;
-        assert_eq!(events.len(), 1, "those were dealt with");
+        assert_eq!(events.len(), 1, "handled results release their quota");
     }
 }
 

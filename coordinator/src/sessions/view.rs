@@ -1,4 +1,4 @@
-//! What is known of one node from its session. Stays when the session ends, marked as not connected.
+//! The state of a node as seen through its session. It is kept after the session ends, marked as disconnected.
 
 use super::Node;
 use super::news::is_same;
@@ -13,11 +13,11 @@ pub struct NodeView {
     pub id: String,
     pub name: String,
     pub connected: bool,
-    /// Counts sessions: another number is another session.
+    /// Distinguishes the node's sessions.
     pub session: u64,
-    /// Monotonic: decisions are made from this one.
+    /// Monotonic time, used for decisions.
     pub last_heard: Instant,
-    /// For people.
+    /// Wall-clock time, used for display.
     pub last_heard_unix_ms: i64,
     pub peer: SocketAddr,
     pub agent_version: String,
@@ -27,9 +27,9 @@ pub struct NodeView {
     pub boot_id: String,
     pub running_orders: Arc<[String]>,
     pub report: Option<Arc<NodeReport>>,
-    /// When the report came.
+    /// When the report arrived.
     pub reported: Option<Instant>,
-    /// The node's clock less ours, the time on the wire included.
+    /// The node's clock minus the coordinator's, including network latency.
     pub clock_offset_ms: i64,
 }
 
@@ -63,7 +63,7 @@ impl NodeView {
         self.clock_offset_ms = unix_ms.saturating_sub(clock::unix_ms());
     }
 
-    /// Returns whether there is anything new in it.
+    /// Stores a report and returns whether it differs from the previous one.
     pub(super) fn observed(&mut self, mut report: NodeReport) -> bool {
         if report.unix_ms != 0 {
             self.clock(report.unix_ms);

@@ -1,10 +1,10 @@
-//! Hosts and ports: IPv4, IPv6 and DNS names.
+//! Parses and formats hosts and ports: IPv4, IPv6 and DNS names.
 
 use quorate_pki::Name;
 use quorate_proto::v1::Endpoint;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// `host:port`, `[v6]:port`, or a host alone with the default port; also as a URL, the way a kubeconfig has it.
+/// Parses `host:port`, `[v6]:port`, a host with the default port, or a URL as in a kubeconfig.
 pub fn parse_endpoint(text: &str, default_port: u16) -> Result<Endpoint, String> {
     let (host, port) = split(without_url(text)?)?;
     let port = match port {
@@ -29,7 +29,7 @@ pub fn without_url(text: &str) -> Result<&str, String> {
     let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
     if !scheme.eq_ignore_ascii_case("https") {
         return Err(format!(
-            "'{text}': the cluster is reached over TLS only; write https://{address} or {address}"
+            "'{text}': the cluster accepts only TLS; write https://{address} or {address}"
         ));
     }
     match path {
@@ -60,7 +60,7 @@ fn split(text: &str) -> Result<(&str, Option<&str>), String> {
     }
 }
 
-/// A host in its canonical form.
+/// Returns the host in canonical form.
 pub fn parse_host(text: &str) -> Result<String, String> {
     match Name::parse(text) {
         Ok(Name::Ip(ip)) => Ok(ip.to_string()),
@@ -71,7 +71,7 @@ pub fn parse_host(text: &str) -> Result<String, String> {
     }
 }
 
-/// The host as it stands in a URL or in host:port.
+/// Formats a host for use in a URL or in host:port.
 pub fn bracketed(host: &str) -> String {
     match host.parse::<IpAddr>() {
         Ok(IpAddr::V6(ip)) => format!("[{ip}]"),

@@ -1,4 +1,4 @@
-//! What a new file may change of the one in force. What it may not is refused, with the command that does it.
+//! Compares a new cluster file with the current one. Changes that `apply` cannot make are rejected with the command that can.
 
 use super::kubeadm::decided;
 use super::{Spec, SpecNode, subnets};
@@ -16,12 +16,12 @@ pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
 fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
     let name = &node.config.name;
     let Some(wish) = new.node(name) else {
-        let what = format!("{name} is part of the cluster but not in the file");
-        let next = format!("put it back, or remove it on purpose: quorate node remove {name}");
+        let what = format!("{name} is part of the cluster but missing from the file");
+        let next = format!("add it back, or remove it explicitly: quorate node remove {name}");
         let problem = Problem::new("refused-omission", what).at("cluster file, nodes");
         return vec![
             problem
-                .because("a node is never removed by leaving it out")
+                .because("apply never removes a node that is omitted from the file")
                 .next(next),
         ];
     };
@@ -31,7 +31,7 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
             &format!("address of {name}"),
             &node.config.address,
             &wish.config.address,
-            "remove the node and add it under its new address",
+            "remove the node and add it again with its new address",
         ));
     }
     if wish.config.member != node.config.member || wish.config.worker != node.config.worker {
@@ -39,7 +39,7 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
             &format!("role of {name}"),
             role(old, node),
             role(new, wish),
-            "remove the node and add it in its new role",
+            "remove the node and add it again with its new role",
         ));
     }
     refusals
@@ -52,7 +52,7 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
             "distribution",
             distribution(old),
             distribution(new),
-            "form a new cluster under another name",
+            "create a new cluster with another name",
         ));
     }
     if old.version != new.version {
@@ -60,7 +60,7 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
             "version",
             &old.version,
             &new.version,
-            "keep it in the file. quorate upgrades neither Kubernetes nor etcd; kubeadm upgrade and apt do, one node after the other",
+            "keep the current version in the file. quorate does not upgrade Kubernetes or etcd; use kubeadm upgrade and apt, one node at a time",
         ));
     }
     if old.endpoint != new.endpoint {
@@ -73,7 +73,7 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
             "endpoint",
             &text(&old.endpoint),
             &text(&new.endpoint),
-            "keep it in the file; to move it: quorate endpoint rotate --cluster NAME HOST:PORT",
+            "keep the current endpoint in the file; to change it: quorate endpoint rotate --cluster NAME HOST:PORT",
         ));
     }
     refusals.extend(names(old, new));
@@ -91,14 +91,14 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
                 &format!("kubernetes.{field}"),
                 actual,
                 wanted,
-                "keep it; it is fixed when the cluster is formed",
+                "keep the current value; it cannot change after the cluster is bootstrapped",
             ));
         }
     }
     refusals
 }
 
-/// As the file has it. Load balancers may come and go.
+/// The role as written in the file. The load-balancer role can be added and removed, so it is not compared.
 fn role(spec: &Spec, node: &SpecNode) -> &'static str {
     match (node.config.member, node.config.worker) {
         (true, true) => "control-plane, worker",
@@ -117,7 +117,7 @@ fn distribution(cluster: &ClusterConfig) -> &'static str {
     }
 }
 
-/// Nodes that join get the names of the file; those that have joined would keep theirs.
+/// `apply` would change the SANs only on nodes that join later, so the change needs its own command.
 fn names(old: &ClusterConfig, new: &ClusterConfig) -> Option<Problem> {
     let set = |it: &ClusterConfig| it.extra_names.iter().cloned().collect::<BTreeSet<_>>();
     let (before, after) = (set(old), set(new));

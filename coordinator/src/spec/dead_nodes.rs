@@ -1,18 +1,17 @@
-//! What is done about nodes that have fallen silent for good.
+//! The `deadNodes` section: what to do about nodes that stay unreachable.
 
 use super::file::{ClusterFile, DeadPolicy, DistributionField, Role};
 use super::snapshots::seconds;
 use quorate_planner::dead::{AFTER_FENCED_MS, DeadNodes, Policy};
 use std::ops::RangeInclusive;
 
-/// A kubelet renews its lease each 10 s: sooner, one late renewal would pass for a death. Beyond five minutes Kubernetes evicts by
-/// itself, and much later is as good as never.
+/// A kubelet renews its lease every 10 s, so a shorter time would mistake one late renewal for a dead node. After five minutes Kubernetes
+/// evicts pods itself, so a much longer time is useless.
 const AFTER: RangeInclusive<u32> = 15..=3_600;
 
-/// A machine that boots slowly, or waits for a check of its disks, is not to be lost for that.
+/// A slow boot or a file system check must not get a machine purged.
 const PURGE_AFTER: RangeInclusive<u32> = 300..=30 * 24 * 3_600;
 
-/// What the file means, or the field and what is wrong with it.
 pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> {
     let wish = &file.dead_nodes;
     let mut resolved = DeadNodes {
@@ -32,14 +31,14 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> 
         }
     };
     if file.distribution == DistributionField::Etcd && resolved.policy != Policy::Off {
-        let wrong = "an etcd cluster of its own has no pods to free; only `off` has a meaning here";
+        let wrong = "a standalone etcd cluster has no pods to evict, so the policy must be `off`";
         return Err(("deadNodes.policy", wrong.to_owned()));
     }
     if let Some(text) = wish.after.as_deref() {
         let after = seconds(text).filter(|it| (least_after..=*AFTER.end()).contains(it));
         let wrong = || {
             format!(
-                "{text:?} is not a time from {least_after}s to 1h, such as {least_after}s or 2m"
+                "from {least_after}s to 1h, such as {least_after}s or 2m"
             )
         };
         let after = after.ok_or_else(|| ("deadNodes.after", wrong()))?;
@@ -47,7 +46,7 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> 
     }
     if let Some(text) = wish.purge_after.as_deref() {
         let after = seconds(text).filter(|it| PURGE_AFTER.contains(it));
-        let wrong = || format!("{text:?} is not a time from 5m to 30d, such as 1h");
+        let wrong = || format!("from 5m to 30d, such as 1h");
         let after = after.ok_or_else(|| ("deadNodes.purgeAfter", wrong()))?;
         resolved.purge_after_ms = u64::from(after) * 1_000;
     }
@@ -72,7 +71,7 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> 
     Ok(resolved)
 }
 
-/// More than there are would keep everything from being done, which is not what anybody means.
+/// Rejects a minimum above the number of nodes, because it would block every action.
 fn least(
     field: &'static str,
     wish: Option<u32>,
@@ -83,7 +82,7 @@ fn least(
         return Ok(None);
     };
     if wish > present {
-        let wrong = format!("{wish} is more than the {present} {what} of the file");
+        let wrong = format!("{wish} exceeds the number of {what} in the file ({present})");
         return Err((field, wrong));
     }
     Ok(Some(wish))

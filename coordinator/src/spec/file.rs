@@ -1,4 +1,4 @@
-//! The YAML as written. Unknown fields are errors: a misspelt field must not be silently without effect.
+//! The cluster file as written. Unknown fields are errors, so that a misspelled field is not silently ignored.
 
 mod forms;
 #[cfg(test)]
@@ -14,16 +14,16 @@ pub struct ClusterFile {
     pub distribution: DistributionField,
     #[serde(default)]
     pub version: Option<String>,
-    /// `host[:port]` under which clients reach the cluster.
+    /// The `host[:port]` at which clients reach the cluster.
     #[serde(default)]
     pub endpoint: Option<String>,
-    /// Further names of the serving certificates.
+    /// Additional SANs of the serving certificates.
     #[serde(default)]
     pub certificate_names: Vec<String>,
     #[serde(default)]
     pub load_balancer: LoadBalancer,
     pub nodes: Vec<Node>,
-    /// Names of preflight checks whose fatal findings are accepted.
+    /// The names of preflight checks whose errors are ignored.
     #[serde(default)]
     pub ignore_preflight_errors: Vec<String>,
     #[serde(default)]
@@ -40,7 +40,7 @@ pub struct ClusterFile {
     pub orphans: Orphans,
 }
 
-/// What is part of the cluster and of no node of the file.
+/// Cleanup of cluster members and objects that belong to no node in the file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Orphans {
@@ -48,7 +48,7 @@ pub struct Orphans {
     pub after: Option<String>,
 }
 
-/// Storage that has a quorum of its own.
+/// Replicated storage that has its own quorum.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Storage {
@@ -69,7 +69,7 @@ pub struct StorageCheck {
     pub timeout: Option<String>,
 }
 
-/// Where it is asked; the only place that is sure to hold the administrator's access.
+/// Where the check runs. Only a control plane is sure to have the admin kubeconfig.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StorageOn {
@@ -88,7 +88,7 @@ fn rook_namespace() -> String {
     "rook-ceph".to_owned()
 }
 
-/// What is done about nodes that have fallen silent for good.
+/// What to do about nodes that stay unreachable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct DeadNodes {
@@ -114,7 +114,7 @@ pub enum DeadPolicy {
     Purge,
 }
 
-/// Of etcd.
+/// Scheduled etcd snapshots.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Snapshots {
@@ -147,10 +147,10 @@ pub struct LoadBalancer {
     pub mode: Mode,
     #[serde(default)]
     pub stats_port: Option<u16>,
-    /// How long somebody else's may take until it leads to all members.
+    /// How long an external load balancer may take to route to all control planes or etcd members.
     #[serde(default)]
     pub prove_within: Option<String>,
-    /// Extra TCP front ends.
+    /// Additional TCP frontends.
     #[serde(default)]
     pub frontends: Vec<Frontend>,
 }
@@ -160,7 +160,7 @@ pub struct LoadBalancer {
 pub struct Frontend {
     pub name: String,
     pub port: u16,
-    /// The same as `port` if absent.
+    /// Defaults to `port`.
     #[serde(default)]
     pub backend_port: Option<u16>,
     pub to: Target,
@@ -187,7 +187,7 @@ pub enum Role {
     ControlPlane,
     /// Together with `ControlPlane`: a control plane that also runs workloads.
     Worker,
-    /// A member of an etcd cluster of its own.
+    /// A member of a standalone etcd cluster.
     Etcd,
     #[serde(
         alias = "loadbalancer",
@@ -201,7 +201,7 @@ pub enum Role {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Node {
     pub name: String,
-    /// The enrolled agent's first address if absent.
+    /// Defaults to the first address that the enrolled agent reports.
     #[serde(default)]
     pub address: Option<String>,
     #[serde(deserialize_with = "forms::one_or_list")]
@@ -232,12 +232,12 @@ pub struct Kubernetes {
     pub service_subnet: Option<String>,
     #[serde(default)]
     pub dns_domain: Option<String>,
-    /// YAML documents of kubeadm, kubelet and kube-proxy, merged over ours by kind.
+    /// kubeadm, kubelet and kube-proxy YAML documents, merged over quorate's by kind.
     #[serde(default, deserialize_with = "forms::documents")]
     pub config: Option<String>,
     #[serde(default)]
     pub config_files: Vec<String>,
-    /// Manifests applied after the first control plane serves: a CNI at least.
+    /// Manifests that are applied once the first control plane is ready, usually at least a CNI plugin.
     #[serde(default)]
     pub addons: Vec<String>,
     #[serde(default)]
@@ -247,7 +247,7 @@ pub struct Kubernetes {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Containerd {
-    /// File name -> path of TOML that is merged after ours.
+    /// The paths of TOML files that are merged after quorate's configuration, by file name.
     #[serde(default)]
     pub drop_ins: BTreeMap<String, String>,
     #[serde(default)]
@@ -263,10 +263,10 @@ pub struct Containerd {
 pub struct Install {
     #[serde(default)]
     pub apt: Option<Apt>,
-    /// Packages may come from the machines' own apt sources as well.
+    /// Also allow packages from the machines' own apt sources.
     #[serde(default)]
     pub host_sources: bool,
-    /// Hold the packages at their version; on unless switched off.
+    /// Hold the packages at their version. Defaults to true.
     #[serde(default)]
     pub hold: Option<bool>,
 }
@@ -288,7 +288,7 @@ pub fn parse(text: &str) -> Result<ClusterFile, String> {
     serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| error.to_string())
 }
 
-/// A `---` at the end, with at most comments after it, begins no second document.
+/// Strips a trailing `---` that is followed only by comments, so that it does not start a second document.
 pub fn without_empty_documents(mut text: &str) -> &str {
     let is_empty = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
     while let Some((before, rest)) = text.rsplit_once("\n---")

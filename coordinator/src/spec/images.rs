@@ -1,15 +1,15 @@
-//! Images that add-ons run, so that one that cannot be had is told before anything is installed.
+//! Lists the images that add-ons use, so that an unavailable one is reported before anything is installed.
 
 use super::words::is_word;
 use quorate_proto::v1::Manifest;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Fields of pods, and of what makes pods, that list containers.
+/// The fields of pods and pod templates that list containers.
 const CONTAINERS: [&str; 2] = ["containers", "initContainers"];
 const DOCKER: &str = "docker.io";
 
-/// By their full names. A manifest that cannot be read has none.
+/// Returns fully qualified image names. Manifests that cannot be parsed are skipped.
 pub fn of(manifests: &[Manifest]) -> Vec<String> {
     let mut found = BTreeSet::new();
     for manifest in manifests {
@@ -28,7 +28,7 @@ fn collect(value: &Value, found: &mut BTreeSet<String>) {
                 .iter()
                 .filter_map(|name| fields.get(*name)?.as_array());
             let images = lists.flatten().filter_map(|it| it["image"].as_str());
-            // Anything else is a template's, or no image.
+            // Skip template placeholders and other invalid names.
             found.extend(images.filter(|it| is_word(it, b"._-/:@")).map(full_name));
             fields.values().for_each(|value| collect(value, found));
         }
@@ -37,7 +37,7 @@ fn collect(value: &Value, found: &mut BTreeSet<String>) {
     }
 }
 
-/// As containerd names it: with its registry and its tag, which Docker lets people leave out.
+/// Adds the registry and tag that Docker lets users omit, as containerd does.
 pub fn full_name(image: &str) -> String {
     let is_registry = |part: &str| part.contains(['.', ':']) || part == "localhost";
     let (registry, path) = match image.split_once('/') {

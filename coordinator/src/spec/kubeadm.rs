@@ -1,12 +1,7 @@
 //! The user's kubeadm, kubelet and kube-proxy documents (pure).
 //!
 //! The coordinator checks and normalizes them when it reads a cluster file. Agents of every release then get v1beta4 documents that they
-//! accept, and a stored cluster is never judged again by rules that are newer than its file.
-//!
-//! - [`convert`]: v1beta3 and empty values.
-//! - [`schema`]: field names and types.
-//! - [`arguments`]: command-line arguments that keep a component from running.
-//! - [`decided`]: settings that the cluster file's own fields decide.
+//! accept, and a stored cluster is never validated again by rules that are newer than its file.
 
 pub mod arguments;
 pub mod convert;
@@ -17,7 +12,7 @@ use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 
-/// What the checks found in one document. The place of each problem is `KIND FIELD`.
+/// The errors and warnings for one document. The location of each problem is `KIND FIELD`.
 #[derive(Debug, Default)]
 pub struct Findings {
     pub mistakes: Vec<Problem>,
@@ -63,7 +58,7 @@ fn take(document: &mut Value, pointer: &str) -> Option<Value> {
     document.pointer_mut(parent)?.as_object_mut()?.remove(name)
 }
 
-/// A scalar as it would stand on a command line.
+/// Formats a scalar as a command-line value.
 fn text(value: &Value) -> String {
     value
         .as_str()

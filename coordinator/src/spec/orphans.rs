@@ -1,25 +1,25 @@
-//! When what belongs to no node of the file is taken for left over.
+//! The `orphans` section: when something that belongs to no node in the file is cleaned up.
 
 use super::file;
 use super::snapshots::seconds;
 use quorate_planner::orphans::AFTER_MS;
 use std::ops::RangeInclusive;
 
-/// Sooner, a member would go that somebody is about to start; much later is as good as never.
+/// A shorter time could remove a member that is about to be started. A much longer one is useless.
 const AFTER: RangeInclusive<u32> = 10..=24 * 3_600;
 
-/// In milliseconds, or the field and what is wrong with it.
+/// Returns the delay in milliseconds.
 pub fn resolve(wish: &file::Orphans) -> Result<u64, (&'static str, String)> {
     let Some(text) = wish.after.as_deref() else {
         return Ok(AFTER_MS);
     };
     let after = seconds(text).filter(|after| AFTER.contains(after));
-    let wrong = || format!("{text:?} is not a time from 10s to 1d, such as 5m");
+    let wrong = || format!("from 10s to 1d, such as 5m");
     let after = after.ok_or_else(|| ("orphans.after", wrong()))?;
     Ok(u64::from(after) * 1_000)
 }
 
-/// Of records that were written before there was a choice.
+/// The default for records that were written before this setting existed.
 pub fn default_after_ms() -> u64 {
     AFTER_MS
 }

@@ -1,26 +1,26 @@
-//! How often it is tried to prove that a load balancer of somebody else's leads to the cluster.
+//! `loadBalancer.proveWithin`: how often an external load balancer is probed until it must route to the cluster.
 
 use super::snapshots::seconds;
 use quorate_planner::facts::MAX_PROBES;
 use std::ops::RangeInclusive;
 
-/// Between two tries, as the engine pauses.
+/// The engine's pause between two probes.
 const PAUSE_SECONDS: u32 = 10;
-/// A health check notices within seconds; a member that is slow for a minute is out for that long.
+/// A health check reacts within seconds, but a backend that is slow for a minute stays out for that long.
 const WITHIN: RangeInclusive<u32> = PAUSE_SECONDS..=MAX_PROBES * PAUSE_SECONDS;
 
-/// In tries, or the field and what is wrong with it.
+/// Returns the number of probes.
 pub fn resolve(within: Option<&str>) -> Result<u32, (&'static str, String)> {
     let Some(text) = within else {
         return Ok(MAX_PROBES);
     };
     let within = seconds(text).filter(|it| WITHIN.contains(it));
-    let wrong = || format!("{text:?} is not a time from 10s to 2m, such as 30s");
+    let wrong = || format!("from 10s to 2m, such as 30s");
     let within = within.ok_or_else(|| ("loadBalancer.proveWithin", wrong()))?;
     Ok(within / PAUSE_SECONDS)
 }
 
-/// Of records that were written before there was a choice.
+/// The default for records that were written before this setting existed.
 pub fn most() -> u32 {
     MAX_PROBES
 }

@@ -1,6 +1,4 @@
-//! From the file as written to what it means: defaults filled in, every mistake found at once.
-//!
-//! [`nodes`], [`entrance`], [`cluster`], [`documents`], [`install`]: the parts of the file.
+//! Validates a cluster file and fills in its defaults. All errors are reported, not only the first.
 
 mod cluster;
 mod documents;
@@ -33,7 +31,7 @@ pub const ETCD_CLIENT_PORT: u16 = 2379;
 pub const ETCD_PEER_PORT: u16 = 2380;
 pub const STATS_PORT: u16 = 8080;
 
-/// The file, resolved. Stored as the cluster's wish.
+/// The resolved cluster file, which is stored as the cluster's desired state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Spec {
     pub cluster: ClusterConfig,
@@ -51,13 +49,13 @@ pub struct Spec {
     pub storage: Option<Storage>,
     #[serde(default)]
     pub dead_nodes: DeadNodes,
-    /// Tries to prove a load balancer of somebody else's.
+    /// How often an external load balancer is probed.
     #[serde(default = "proof::most")]
     pub probes: u32,
-    /// How long something has to be nobody's before it is cleaned.
+    /// How long an orphan must exist before it is cleaned up.
     #[serde(default = "orphans::default_after_ms")]
     pub orphans_after_ms: u64,
-    /// That the add-ons run.
+    /// The images that the add-ons use.
     #[serde(default)]
     pub images: Vec<String>,
 }
@@ -127,20 +125,20 @@ impl SpecNode {
     }
 }
 
-/// The address of an enrolled agent by its node's name, for nodes whose address the file leaves out.
+/// Looks up an enrolled agent's address by node name, for nodes that have no address in the file.
 pub type KnownAddress<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// A file that can be carried out, and what else there is to say about it.
+/// A usable cluster file with its remaining findings.
 pub struct Examined {
     pub spec: Spec,
-    /// Mistakes in the kubeadm documents or the subnets that earlier releases accepted, so that a running cluster may have them.
+    /// Errors in the kubeadm documents or subnets that earlier releases accepted, so a running cluster may have them.
     pub mistakes: Vec<Problem>,
     pub warnings: Vec<String>,
     /// The kubeadm documents before they were normalized, which is how earlier releases stored them.
     pub documents_as_written: Vec<String>,
 }
 
-/// The file of a new cluster, in which every mistake counts.
+/// Resolves the file of a new cluster, for which every error is fatal.
 pub fn resolve(
     text: &str,
     attachments: &BTreeMap<String, String>,
@@ -160,7 +158,7 @@ pub fn examine(
 ) -> Result<Examined, Vec<Problem>> {
     let parsed = file::parse(text).map_err(|error| {
         vec![
-            Problem::new("file-syntax", "the cluster file cannot be read")
+            Problem::new("file-syntax", "cannot parse the cluster file")
                 .at("cluster file")
                 .because(error)
                 .next("correct the file; the fields are described in `man quorate-cluster-file`"),
@@ -187,7 +185,7 @@ pub fn examine(
     })
 }
 
-/// Of a cluster, a node or a front end.
+/// Whether this is a valid name for a cluster, node or frontend.
 pub fn is_name(name: &str) -> bool {
     let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'.';
     !name.is_empty()
@@ -303,7 +301,7 @@ impl Resolver<'_> {
         if !is_name(name) {
             self.wrong(
                 field,
-                format!("{name:?} is not a name: lower-case letters, digits, '-' and '.', at most 63, starting and ending with a letter or digit"),
+                format!("{name:?} is not a valid name: use at most 63 lower-case letters, digits, '-' and '.', starting and ending with a letter or digit"),
             );
         }
     }
@@ -312,7 +310,7 @@ impl Resolver<'_> {
         match self.attachments.get(path) {
             Some(text) => text.clone(),
             None => {
-                self.wrong(field, format!("the file {path} did not come along"));
+                self.wrong(field, format!("the file {path} was not sent with the cluster file"));
                 String::new()
             }
         }

@@ -1,4 +1,4 @@
-//! How often snapshots of etcd are taken, and how many are kept.
+//! The `snapshots` section: how often etcd snapshots are taken, and how many are kept.
 
 use super::file;
 use serde::{Deserialize, Serialize};
@@ -7,21 +7,21 @@ use std::ops::RangeInclusive;
 const MINUTE: u32 = 60;
 const HOUR: u32 = 60 * MINUTE;
 const DAY: u32 = 24 * HOUR;
-/// More often costs the members more than it can save; more seldom is no protection.
+/// More frequent snapshots cost the members more than they can save. Rarer ones give no protection.
 const EVERY: RangeInclusive<u32> = 10 * MINUTE..=30 * DAY;
-/// Each may have the database's size, up to 8 GiB.
+/// Each snapshot can be as large as the database, up to 8 GiB.
 const KEEP: RangeInclusive<u32> = 1..=100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshots {
-    /// None: only when somebody asks for one.
+    /// `None` takes snapshots only on request.
     pub every_seconds: Option<u32>,
-    /// On each node that holds some.
+    /// The number of snapshots per node that stores them.
     pub keep: u32,
 }
 
 impl Default for Snapshots {
-    /// Two days back on each of two members.
+    /// Keeps two days of snapshots on each of two members.
     fn default() -> Self {
         Snapshots {
             every_seconds: Some(6 * HOUR),
@@ -30,7 +30,6 @@ impl Default for Snapshots {
     }
 }
 
-/// What the file means, or the field and what is wrong with it.
 pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, (&'static str, String)> {
     let mut snapshots = Snapshots::default();
     match wish.every.as_deref() {
@@ -39,7 +38,7 @@ pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, (&'static str, Strin
         Some(text) => {
             let every = seconds(text).filter(|every| EVERY.contains(every));
             let wrong = || {
-                format!("{text:?} is not `never` or a time from 10m to 30d, such as 30m, 6h or 1d")
+                format!("from 10m to 30d (such as 30m, 6h or 1d) or `never`")
             };
             snapshots.every_seconds = Some(every.ok_or_else(|| ("snapshots.every", wrong()))?);
         }
@@ -54,7 +53,7 @@ pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, (&'static str, Strin
     Ok(snapshots)
 }
 
-/// One whole number with its unit.
+/// Parses one whole number with a unit.
 pub(super) fn seconds(text: &str) -> Option<u32> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let unit = match unit {

@@ -1,4 +1,4 @@
-//! Who is asked before a node is taken down: storage that has a quorum of its own.
+//! The `storage` section: a check of replicated storage that must pass before a node is taken down.
 
 use super::file;
 use super::snapshots::seconds;
@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 const SECONDS: RangeInclusive<u32> = 1..=300;
 const DEFAULT_SECONDS: u32 = 30;
-/// A command line, not a program.
+/// Anything longer belongs in a script.
 const MAX_WORDS: usize = 64;
 const MAX_WORD: usize = 4_096;
 
@@ -19,13 +19,12 @@ pub struct Storage {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Check {
-    /// The operator's own program with its arguments; runs as root on a control plane.
+    /// A program and its arguments, run as root on a control plane.
     Command(Vec<String>),
-    /// Ceph, through Rook's toolbox in this namespace.
+    /// Checks Ceph through the Rook toolbox in this namespace.
     RookCeph(String),
 }
 
-/// What the file means, or the field and what is wrong with it.
 pub fn resolve(
     wish: &file::Storage,
     kubeadm: bool,
@@ -38,7 +37,7 @@ pub fn resolve(
         Some(text) => seconds(text)
             .filter(|it| SECONDS.contains(it))
             .ok_or_else(|| {
-                let wrong = format!("{text:?} is not a time from 1s to 5m");
+                let wrong = format!("from 1s to 5m");
                 ("storage.check.timeout", wrong)
             })?,
     };
@@ -46,11 +45,11 @@ pub fn resolve(
         (Some(words), None) => Check::Command(command(words)?),
         (None, Some(rook)) if kubeadm => Check::RookCeph(namespace(&rook.namespace)?),
         (None, Some(_)) => {
-            let wrong = "Rook runs on Kubernetes, and this is a cluster of etcd alone";
+            let wrong = "Rook needs Kubernetes, but this is a standalone etcd cluster";
             return Err(("storage.check.rook-ceph", wrong.to_owned()));
         }
         (None, None) | (Some(_), Some(_)) => {
-            let wrong = "name either a command or rook-ceph";
+            let wrong = "specify exactly one of command and rook-ceph";
             return Err(("storage.check", wrong.to_owned()));
         }
     };
@@ -60,18 +59,18 @@ pub fn resolve(
 fn command(words: &[String]) -> Result<Vec<String>, (&'static str, String)> {
     let wrong = |what: String| Err(("storage.check.command", what));
     let Some(program) = words.first() else {
-        return wrong("it is empty: name a program and its arguments, one a list item".to_owned());
+        return wrong("the command is empty: list the program and each argument as separate items".to_owned());
     };
     if !program.starts_with('/') {
-        return wrong(format!("{program:?} is no absolute path of a program"));
+        return wrong(format!("the program {program:?} is not an absolute path"));
     }
     if words.len() > MAX_WORDS || words.iter().any(|it| it.len() > MAX_WORD) {
         return wrong(format!(
-            "it is longer than {MAX_WORDS} words of {MAX_WORD} bytes: put it into a script"
+            "the command exceeds {MAX_WORDS} arguments or {MAX_WORD} bytes per argument: move it into a script"
         ));
     }
     if words.iter().any(|it| it.contains('\0')) {
-        return wrong("it holds a zero byte".to_owned());
+        return wrong("the command contains a NUL byte".to_owned());
     }
     Ok(words.to_vec())
 }
@@ -84,7 +83,7 @@ fn namespace(name: &str) -> Result<String, (&'static str, String)> {
     }
     Err((
         "storage.check.rook-ceph.namespace",
-        format!("{name:?} is no name of a namespace"),
+        format!("{name:?} is not a valid namespace name"),
     ))
 }
 
@@ -139,7 +138,7 @@ mod tests {
         ] {
             assert_eq!(meant(text, kubeadm), Err(field.to_owned()), "{text}");
         }
-        // No shell, and nowhere else.
+        // Shell command lines and other locations are not supported.
         assert!(meant("check: {command: /a b}", true).is_err());
         assert!(meant("check: {command: [/a], on: worker}", true).is_err());
     }

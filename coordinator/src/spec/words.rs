@@ -1,9 +1,9 @@
-//! What the texts of a cluster file may look like. They end up in YAML, units, configurations, arguments and on terminals, and are
-//! to mean the same everywhere.
+//! Syntax rules for the values in a cluster file. They end up in YAML, units, configuration files, arguments and terminals, and must be
+//! safe in all of them.
 
 use quorate_proto::token::is_dns_name;
 
-/// Names of front ends that every load balancer has for itself: the API's, one more a port, and the page of statistics.
+/// Whether every load balancer already uses this frontend name: `api`, `api-PORT` or the statistics page.
 pub fn is_reserved(name: &str) -> bool {
     let api = name.strip_prefix("api").is_some_and(|rest| {
         rest.is_empty()
@@ -14,8 +14,8 @@ pub fn is_reserved(name: &str) -> bool {
     api || name == "quorate-stats"
 }
 
-/// Letters, digits and the given further characters; begins with a letter or digit. Such a text means the same wherever it is
-/// written down: in YAML, in a unit, on a command line.
+/// Whether the text starts with a letter or digit and contains only those and the `further` characters. Such a text needs no quoting in
+/// YAML, a unit or a command line.
 pub fn is_word(text: &str, further: &[u8]) -> bool {
     text.len() <= 253
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -24,7 +24,7 @@ pub fn is_word(text: &str, further: &[u8]) -> bool {
             .all(|b| b.is_ascii_alphanumeric() || further.contains(&b))
 }
 
-/// As Kubernetes has them: `[DOMAIN/]NAME`.
+/// Kubernetes' syntax: `[DOMAIN/]NAME`.
 pub fn is_label_key(text: &str) -> bool {
     let (domain, name) = match text.split_once('/') {
         Some((domain, name)) => (Some(domain), name),

@@ -1,5 +1,5 @@
-//! Brings the database up to what the tail has, writes exports and compacts: on a thread of its own, so that no commit waits for it. What is
-//! written and removed again in between, as most orders are, never reaches the database.
+//! Copies the WAL into the database, writes exports and compacts, on a separate thread so that commits do not wait. Records that are
+//! written and deleted between two checkpoints, as most orders are, never reach the database.
 
 #[cfg(test)]
 mod tests;
@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// For so long a commit is in the tail alone. Also between tries after an error.
+/// The interval between checkpoints, and between retries after an error.
 const EVERY: Duration = Duration::from_secs(1);
-/// As many groups as a quick disk syncs in that time. Beyond them commits wait.
+/// About as many groups as a fast disk syncs in that interval. When the queue is full, commits wait.
 const BEHIND: usize = 16_384;
 
 pub(crate) enum Work {
@@ -25,14 +25,14 @@ pub(crate) enum Work {
 
 pub(crate) struct Checkpoints {
     work: SyncSender<Work>,
-    /// Nothing is sent: its end cuts a pause short.
+    /// Never used to send. Dropping it interrupts the pause between checkpoints.
     open: SyncSender<()>,
     failure: Arc<Mutex<Option<StoreError>>>,
     thread: JoinHandle<()>,
 }
 
 impl Checkpoints {
-    /// `saved`: what the database holds.
+    /// `saved` is the current content of the database.
     pub fn start(places: Places, disk: Disk, saved: Records) -> Self {
         let (work, queue) = sync_channel(BEHIND);
         let (open, closed) = sync_channel(0);
@@ -55,7 +55,7 @@ impl Checkpoints {
         }
     }
 
-    /// An error for as long as the database takes nothing: the tails are not to grow without it.
+    /// Fails while the database cannot be written, so that the WAL does not grow without bound.
     pub fn check(&self) -> Result<(), StoreError> {
         let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         let ended = self.thread.is_finished().then_some(StoreError::Closed);
@@ -63,26 +63,26 @@ impl Checkpoints {
     }
 
     pub fn add(&self, work: Work) {
-        // That the thread has ended is seen by the next check.
+        // If the thread has exited, the next `check` reports it.
         let _ = self.work.send(work);
     }
 
-    /// After a last checkpoint and export.
+    /// Writes a final checkpoint and export, then stops the thread.
     pub fn stop(self) {
         self.add(Work::Export);
         drop(self.work);
         drop(self.open);
-        // If it has panicked, the next start reads the tail.
+        // If the thread panicked, the next start replays the WAL.
         let _ = self.thread.join();
     }
 }
 
 struct Keeper {
     places: Places,
-    /// None after an error, until it could be opened again.
+    /// `None` after an error, until the database is reopened.
     disk: Option<Disk>,
     saved: Records,
-    /// What leads from there to `revision`.
+    /// The writes that lead from `saved` to `revision`.
     unsaved: Writes,
     revision: Revision,
     export_due: bool,
@@ -100,10 +100,11 @@ impl Keeper {
             let mut known = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
             match (&*known, &failure) {
                 (None, Some(error)) => tracing::error!(%error, "the database cannot be written"),
-                (Some(_), None) => tracing::warn!("the database is written again"),
+                (Some(_), None) => tracing::warn!("the database is writable again"),
                 (None, None) | (Some(_), Some(_)) => {}
             }
-            // Only a start restores it. An error of sled's own threads looks like damage too, until it is opened again.
+            // Only a restart repairs corruption. An error in sled's own threads also looks like corruption, so reopen once before giving
+            // up.
             goes_on &= !(reopens && matches!(failure, Some(StoreError::Corrupt(_))));
             *known = failure;
         }
@@ -112,7 +113,7 @@ impl Keeper {
         }
     }
 
-    /// Returns whether more may come.
+    /// Returns whether more work may arrive.
     fn gather(&mut self, queue: &Receiver<Work>) -> bool {
         if self.saved.revision == self.revision {
             match queue.recv() {
@@ -120,7 +121,7 @@ impl Keeper {
                 Err(_) => return false,
             }
         }
-        // Not at the queue, where each commit would have to wake it.
+        // Do not wait on the work queue, where every commit would wake this thread.
         let _ = self.closed.recv_timeout(EVERY);
         loop {
             match queue.try_recv() {
@@ -140,7 +141,7 @@ impl Keeper {
         }
     }
 
-    /// The export last: it lets older tails go, and a database that is behind it counts as damaged.
+    /// Writes the export last: it allows older WAL segments to be deleted, and a database that is behind it counts as corrupt.
     fn save(&mut self) -> Result<(), StoreError> {
         if self.saved.revision != self.revision {
             check_space(&self.places.folder)?;
@@ -156,11 +157,12 @@ impl Keeper {
         if !std::mem::take(&mut self.export_due) {
             return Ok(());
         }
-        // Database and tails have everything: no reason to refuse commits. Nor to try before the next tail, as it may fill the disk.
+        // The database and the WAL have everything, so commits can continue. Do not retry before the next segment, because that could fill
+        // the disk.
         if let Err(error) = export::write(&self.places.exports(), &self.saved) {
             tracing::error!(%error, "an export failed");
         }
-        // Likewise: the next checkpoint opens it again, and only commits lead to one.
+        // This failure is not fatal either: the checkpoint after the next commit reopens the database.
         if let Some(disk) = self.disk.take() {
             self.disk = compacted(&self.places, disk, &self.saved)
                 .inspect_err(|error| tracing::error!(%error, "a compaction failed"))
@@ -169,14 +171,14 @@ impl Keeper {
         Ok(())
     }
 
-    /// The write that failed may be in it or not: done again, it comes to the same.
+    /// The failed write may or may not have been applied. Repeating it is idempotent.
     fn reopen(&mut self) -> Result<Disk, StoreError> {
         let (disk, found) = Disk::open(&self.places.database())?;
         if found.revision < self.saved.revision {
             disk.abandon();
             return Err(behind(found.revision, self.saved.revision));
         }
-        // The revision stays: what was found may not be synced yet.
+        // Keep the old revision, because the records found may not be synced yet.
         self.saved.map = found.map;
         Ok(disk)
     }

@@ -1,4 +1,4 @@
-//! All records of one moment, line by line: what a backup holds, and a new store made from it.
+//! A point-in-time copy of all records, which backups write and restore line by line.
 
 use super::lock::Lock;
 use super::record::{Records, Revision};
@@ -7,26 +7,26 @@ use super::tail::Written;
 use super::{Store, StoreError, line};
 use std::path::Path;
 
-/// Records are shared with the store that they come from, so that a copy costs no second one.
+/// Shares its records with the store, so it needs little extra memory.
 #[derive(Debug, Default)]
 pub struct Copy {
     records: Records,
 }
 
 impl Store {
-    /// What is durable at this moment. Changes go on meanwhile and are not part of it.
+    /// Copies the records that are durable now. Later changes do not affect the copy.
     pub fn copy(&self) -> Copy {
         Copy {
             records: self.shared.records(Records::clone),
         }
     }
 
-    /// An error if a coordinator that runs has it open.
+    /// Fails if a running coordinator has the store open.
     pub fn check_unused(folder: &Path) -> Result<(), StoreError> {
         Lock::take(folder).map(drop)
     }
 
-    /// Makes a store in a folder that does not exist yet, whole or not at all.
+    /// Atomically creates a store in a directory that does not exist yet.
     pub fn create(folder: &Path, copy: &Copy) -> Result<(), StoreError> {
         let places = Places {
             folder: folder.to_owned(),
@@ -54,7 +54,7 @@ impl Copy {
         self.records.map.is_empty()
     }
 
-    /// One for each record.
+    /// Encodes one line per record.
     pub fn lines(&self) -> impl Iterator<Item = Result<String, StoreError>> {
         self.records.map.iter().map(|(key, record)| {
             let text = line::of(|out| Written::write(out, key, Some(record)));
@@ -66,7 +66,7 @@ impl Copy {
         })
     }
 
-    /// Takes one such line back. Returns whether it was whole and new.
+    /// Decodes and adds one line. Returns whether it was intact and had a new key.
     pub fn add(&mut self, text: &str) -> bool {
         let before = self.len();
         match line::decode::<Written>(text) {

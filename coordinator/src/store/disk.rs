@@ -1,12 +1,10 @@
-//! The database: sled 0.34, used in the one way that keeps what it was given.
+//! The database: sled 0.34, with the workarounds that make it durable.
 //!
-//! - Its flush is no fsync on Linux, so a second handle on its file does that after each write.
-//!   Large pages go to files of their own in "blobs", which it never syncs at all.
-//! - A crash while it writes a snapshot leaves "snap.*.generating", which it would take for the newest one: removed
-//!   before it opens.
-//! - It may panic on damaged files: every call is guarded, and a panic counts as damage.
-//! - Every record has a checksum, and one more record says how many there are and what their checksums add up to,
-//!   so that records that are missing are noticed as well.
+//! - sled's flush does not fsync on Linux, so a second file handle does that after each write. Large pages go to separate files in
+//!   "blobs", which sled never syncs.
+//! - A crash during a sled snapshot leaves "snap.*.generating", which sled would load as the newest. It is removed before opening.
+//! - sled may panic on corrupt files, so every call is guarded and a panic counts as corruption.
+//! - Every record has a checksum. A summary record holds their count and the sum of their checksums, to detect missing records.
 
 use super::StoreError;
 use super::record::{Record, Records, Revision, Writes};
@@ -22,48 +20,48 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Pages that sled keeps in memory. All records are in memory anyway, so this only serves its writes.
+/// sled's page cache. All records are in memory anyway, so it only serves writes.
 const CACHE_BYTES: u64 = 1024 * 1024;
-/// Records of one batch. sled frees nothing while it applies one, and copies a page for each record.
+/// Records per batch. sled copies a page for each record and frees nothing while it applies a batch.
 const BATCH: usize = 64;
-/// Free space below which nothing is written any more: sled cannot go on after a write that hit the end of the disk.
+/// Writes stop below this much free space, because sled cannot recover from a full disk.
 const MIN_FREE: u64 = 8 * 1024 * 1024;
-/// Times the bytes of its records that sled's files may take in ordinary use, and a size that is not worth a compaction.
+/// The database is compacted when it is this many times larger than its records, and larger than `SMALL_BYTES`.
 const SPACE_AMPLIFICATION: u64 = 10;
 const SMALL_BYTES: u64 = 8 * 1024 * 1024;
-/// sled's threads end within milliseconds; beyond this they hang.
+/// sled's threads exit within milliseconds unless they hang.
 const RELEASE: Duration = Duration::from_secs(5);
-/// A lock cannot be waited for with a limit, so it is tried this often.
+/// flock has no timeout, so the lock is polled.
 const RELEASE_POLL: Duration = Duration::from_millis(1);
-/// Where the summary lies; no [`super::Key`] has this form.
+/// The key of the summary record. No [`super::Key`] has this form.
 const SUMMARY: &str = "summary";
 
 pub(crate) struct Disk {
     folder: PathBuf,
     db: sled::Db,
-    /// sled's own file once more.
+    /// A second handle on sled's file, for fsync.
     sync: File,
     summary: Summary,
     synced_blobs: BTreeSet<PathBuf>,
 }
 
-/// Of all records together. Written with every batch.
+/// The count and checksum of all records. It is written with every batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Summary {
     count: u64,
     sum: u64,
-    /// Where the last write was to lead.
+    /// The revision that the last write was to reach.
     #[serde(default)]
     target: Revision,
 }
 
 impl Disk {
-    /// Opens the database and reads all of it.
+    /// Opens the database and reads all records.
     pub fn open(folder: &Path) -> Result<(Self, Records), StoreError> {
         Disk::read(folder, false)
     }
 
-    /// Checks all of it too, for who has the records already and needs no second copy in memory.
+    /// Opens and verifies the database without keeping its records, for callers that already have them.
     pub fn open_known(folder: &Path) -> Result<Self, StoreError> {
         Ok(Disk::open_or_make(folder, false, |_, _| {})?.0)
     }
@@ -116,7 +114,7 @@ impl Disk {
         })
     }
 
-    /// Makes a database that holds these records. To be made under another name and then moved to its place.
+    /// Creates a database with these records. Callers create it under a temporary name and then rename it.
     pub fn create(folder: &Path, records: &Records) -> Result<(), StoreError> {
         let (mut disk, present) = Disk::read(folder, true)?;
         let writes = records
@@ -128,9 +126,9 @@ impl Disk {
         disk.close()
     }
 
-    /// Returns once it is on the disk. After an error this database has to be opened anew.
+    /// Returns once the writes are on disk. After an error the database must be reopened.
     ///
-    /// A crash may leave a part of it, under the revision of before: the tail has all of it, and is applied from there.
+    /// A crash may leave some of the writes under the old revision. Recovery then replays the WAL from that revision.
     pub fn write(
         &mut self,
         base: &Records,
@@ -142,7 +140,7 @@ impl Disk {
         self.sync()
     }
 
-    /// Beyond the records' revision if they hold a part of a write.
+    /// Higher than the records' revision if a write was interrupted.
     pub fn target(&self) -> Revision {
         self.summary.target
     }
@@ -159,7 +157,7 @@ impl Disk {
         let folder = (blobs != self.synced_blobs).then_some(&folder);
         for new in blobs.difference(&self.synced_blobs).chain(folder) {
             match File::open(new) {
-                // sled's threads remove old ones at any time.
+                // sled's threads delete old blobs at any time.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 opened => opened?.sync_all()?,
             }
@@ -225,15 +223,15 @@ impl Disk {
         })
     }
 
-    /// For one that turned out not to be what it should be.
+    /// Drops a corrupt database without closing it.
     pub fn abandon(self) {
         abandon(self.db);
     }
 }
 
-/// Asked before each commit.
+/// Called before each commit.
 pub(crate) fn check_space(folder: &Path) -> Result<(), StoreError> {
-    let stat = statvfs(folder).map_err(|errno| StoreError::io("look at", folder, &errno.into()))?;
+    let stat = statvfs(folder).map_err(|errno| StoreError::io("stat", folder, &errno.into()))?;
     let free = stat.blocks_available().saturating_mul(stat.fragment_size());
     if free < MIN_FREE {
         return Err(StoreError::NoSpace(folder.to_owned()));
@@ -272,7 +270,7 @@ fn load(
     for item in db.iter() {
         let (key, bytes) = item.map_err(|error| sled_error(folder, &error))?;
         let key = std::str::from_utf8(&key)
-            .map_err(|_| StoreError::Corrupt("a key is not text".to_owned()))?;
+            .map_err(|_| StoreError::Corrupt("a key is not valid UTF-8".to_owned()))?;
         let record = Record::decode(key, &bytes)?;
         if key == SUMMARY {
             stated = Some(record);
@@ -283,15 +281,15 @@ fn load(
     }
     let stated = match stated {
         Some(stated) => stated,
-        // Just being made.
+        // A new database has no summary yet.
         None if new => return Ok((Revision::default(), counted)),
         None => return Err(StoreError::Corrupt("its summary is missing".to_owned())),
     };
     let summary: Summary = serde_json::from_slice(&stated.value)
-        .map_err(|error| StoreError::Corrupt(format!("its summary: {error}")))?;
+        .map_err(|error| StoreError::Corrupt(format!("its summary is invalid: {error}")))?;
     if (summary.count, summary.sum) != (counted.count, counted.sum) {
         return Err(StoreError::Corrupt(format!(
-            "{} records are there instead of {}, or others than were written",
+            "the records do not match the summary (found {}, expected {})",
             counted.count, summary.count
         )));
     }
@@ -314,13 +312,13 @@ pub(crate) fn remove_files(folder: &Path, which: fn(&str) -> bool) -> Result<(),
     Ok(())
 }
 
-/// Closing would write, and sled may panic over what it does not understand. The files stay as they are, to be moved
-/// aside; their lock ends with the process.
+/// Closing would write to the files, and sled may panic on corrupt data. They stay unchanged so that they can be moved aside, and their
+/// lock is released when the process exits.
 fn abandon(db: sled::Db) {
     std::mem::forget(db);
 }
 
-/// A closed sled lets go of its file a little later, when its own threads have ended; until then it cannot be opened.
+/// sled releases its file lock only when its threads have exited, shortly after it is closed. It cannot be reopened before that.
 pub(crate) fn wait_for_release(folder: &Path) -> Result<(), StoreError> {
     let file = &folder.join("db");
     let fail = |error: std::io::Error| StoreError::io("lock", file, &error);
@@ -347,15 +345,15 @@ pub(crate) fn sync_folder(folder: &Path) -> Result<(), StoreError> {
 }
 
 fn guard<T>(work: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
-    // Nothing that a panic leaves half done is used again: the database is closed after any error.
+    // State left by a panic is never reused, because the database is closed after any error.
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
         Err(StoreError::Corrupt(
-            "the database's own check failed".to_owned(),
+            "the database failed an internal consistency check".to_owned(),
         ))
     })
 }
 
-/// What the system refuses is an IO error; what sled does not understand is damage.
+/// Maps operating system errors to I/O errors, and all other sled errors to corruption.
 fn sled_error(folder: &Path, error: &sled::Error) -> StoreError {
     match error {
         sled::Error::Io(io) if io.kind() == ErrorKind::StorageFull => {

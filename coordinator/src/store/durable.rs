@@ -1,4 +1,4 @@
-//! The backend of a real store: a commit is one line of the tail and one sync; database and exports follow.
+//! The on-disk backend. A commit is one WAL line and one sync; the database and exports follow asynchronously.
 
 use super::StoreError;
 use super::checkpoint::{Checkpoints, Work};
@@ -9,13 +9,13 @@ use super::recovery::{Opened, Places};
 use super::tail::Tail;
 use super::writer::Backend;
 
-/// After so many commits or bytes a tail ends, and an export is written: bounds the tails and the time that a start takes.
+/// After this many commits or bytes, a new WAL segment starts and an export is written. This bounds the WAL size and the startup time.
 const TAIL_COMMITS: u64 = 20_000;
 const TAIL_BYTES: u64 = 16 * 1024 * 1024;
 
 pub(crate) struct Durable {
     places: Places,
-    /// None: the next commit starts one.
+    /// `None` makes the next commit start a new segment.
     tail: Option<Tail>,
     checkpoints: Checkpoints,
     _lock: Lock,
@@ -54,7 +54,7 @@ impl Backend for Durable {
             None => self.start_tail(base.revision)?,
         };
         tail.append(writes, revision)
-            .inspect_err(|error| tracing::error!(%error, "the store cannot write"))?;
+            .inspect_err(|error| tracing::error!(%error, "cannot append to the write-ahead log"))?;
         self.tail = Some(tail);
         self.checkpoints.add(Work::Group(writes.clone(), revision));
         Ok(())

@@ -1,11 +1,11 @@
-//! What can go wrong in the store.
+//! Store errors and their conversion to problems.
 
 use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
-    #[error("another coordinator uses {0}")]
+    #[error("another coordinator is using {0}")]
     Locked(PathBuf),
     #[error("cannot {what} {path}: {reason}")]
     Io {
@@ -13,11 +13,10 @@ pub enum StoreError {
         path: PathBuf,
         reason: String,
     },
-    /// Bytes that do not mean what they should.
     #[error("damaged: {0}")]
     Corrupt(String),
     /// A precondition of a transaction did not hold; nothing of it was written.
-    #[error("{0} was changed by somebody else")]
+    #[error("{0} was modified concurrently")]
     Conflict(String),
     #[error("cannot encode {key}: {reason}")]
     Encode { key: String, reason: String },
@@ -51,16 +50,16 @@ impl From<StoreError> for Problem {
         let problem = Problem::new(error.code(), error.to_string());
         match error {
             StoreError::Locked(_) => problem
-                .because("its service is running")
+                .because("the coordinator service is running")
                 .next("systemctl status quorate-coordinator"),
             StoreError::Conflict(_) => problem
-                .because("two changes of the same thing at the same time")
-                .next("look at the present state and try again"),
+                .because("two requests changed the same record at the same time")
+                .next("check the current state and try again"),
             StoreError::NoSpace(path) => problem
                 .at(path.display().to_string())
-                .next("free space; the coordinator goes on by itself"),
+                .next("free up disk space; the coordinator resumes automatically"),
             StoreError::Corrupt(_) | StoreError::Decode { .. } => {
-                problem.next("restart the coordinator: it restores its newest export and says so")
+                problem.next("restart the coordinator: it restores its newest export and reports the result")
             }
             StoreError::Io { .. } | StoreError::Encode { .. } | StoreError::Closed => problem,
         }

@@ -1,4 +1,4 @@
-//! The logical export: all records as lines of text, from which the database can be made anew.
+//! Logical exports: all records as lines of text, from which the database can be rebuilt.
 
 use super::disk::{remove_files, sync_folder};
 use super::record::{Records, Revision};
@@ -9,12 +9,12 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-/// Exports that are kept: the newest ones, so that a damaged one does not end it.
+/// Several exports are kept, in case the newest is corrupt.
 pub(crate) const KEPT: usize = 5;
 const PREFIX: &str = "export-";
 const UNFINISHED: &str = ".export-";
 const SUFFIX: &str = ".jsonl";
-/// The form of the file; another form gets another number.
+/// The format version.
 const FORM: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
@@ -25,7 +25,7 @@ struct Header {
     unix_ms: i64,
 }
 
-/// Writes an export durably, then removes what it makes unnecessary.
+/// Writes an export durably, then deletes obsolete exports and WAL segments.
 pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> {
     let fail = |error: std::io::Error| StoreError::io("write an export in", folder, &error);
     let encode = |error: serde_json::Error| StoreError::Encode {
@@ -57,12 +57,12 @@ pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> 
     prune(folder)
 }
 
-/// What a crash has left of one.
+/// Deletes the partial exports that a crash has left.
 pub(crate) fn remove_unfinished(folder: &Path) -> Result<(), StoreError> {
     remove_files(folder, |name| name.starts_with(UNFINISHED))
 }
 
-/// The newest export that is whole.
+/// Reads the newest intact export.
 pub(crate) fn newest(folder: &Path) -> Result<Option<Records>, StoreError> {
     for (_, path) in list(folder)?.into_iter().rev() {
         if let Some(records) = read(&path)? {
@@ -77,7 +77,7 @@ pub(crate) fn list(folder: &Path) -> Result<Vec<(Revision, PathBuf)>, StoreError
     numbered(folder, PREFIX, SUFFIX)
 }
 
-/// None if it is damaged.
+/// Returns `None` if the export is corrupt.
 fn read(path: &Path) -> Result<Option<Records>, StoreError> {
     let fail = |error: std::io::Error| StoreError::io("read", path, &error);
     let mut reader = BufReader::new(File::open(path).map_err(fail)?);
@@ -86,7 +86,7 @@ fn read(path: &Path) -> Result<Option<Records>, StoreError> {
         text.clear();
         match reader.read_line(&mut text) {
             Ok(_) => Ok(text.clone()),
-            // Not text: an empty line is as damaged.
+            // Treat invalid UTF-8 as an empty line, which fails to decode.
             Err(error) if error.kind() == ErrorKind::InvalidData => Ok(String::new()),
             Err(error) => Err(fail(error)),
         }
@@ -111,7 +111,7 @@ fn read(path: &Path) -> Result<Option<Records>, StoreError> {
     Ok(whole.then_some(records))
 }
 
-/// Keeps the newest exports, and the tails that lead on from the oldest of them.
+/// Keeps the newest exports, and the WAL segments that continue from the oldest of them.
 fn prune(folder: &Path) -> Result<(), StoreError> {
     let exports = list(folder)?;
     let (old, kept) = exports.split_at(exports.len().saturating_sub(KEPT));
@@ -119,7 +119,7 @@ fn prune(folder: &Path) -> Result<(), StoreError> {
         return Ok(());
     };
     let tails = tail::list(folder)?;
-    // A tail ends where the next one starts.
+    // A segment ends where the next one starts.
     let done = tails.windows(2).filter(|pair| pair[1].0 <= *oldest);
     let done = done.map(|pair| &pair[0].1);
     for path in old.iter().map(|(_, path)| path).chain(done) {
@@ -128,7 +128,7 @@ fn prune(folder: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Files "<prefix><number><suffix>", lowest number first.
+/// Lists the files named "<prefix><number><suffix>" in ascending order.
 pub(crate) fn numbered(
     folder: &Path,
     prefix: &str,

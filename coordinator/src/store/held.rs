@@ -1,4 +1,4 @@
-//! Records that are read again and again, decoded once for each time that they were written.
+//! A cache of decoded records. Each revision of a record is decoded only once.
 
 use super::{Kind, Prefix, Revision, Store, StoreError, decode};
 use serde::de::DeserializeOwned;
@@ -8,16 +8,16 @@ use std::sync::Arc;
 pub struct Held<T> {
     kind: Kind,
     prefix: Prefix,
-    /// How often records of the kind had been written when it last looked.
+    /// The value of [`Store::changes`] at the last read.
     changes: Option<u64>,
     revisions: BTreeMap<String, Revision>,
-    /// Written by whoever holds these: not to be decoded again.
+    /// Values that the cache's owner wrote itself, which need no decoding.
     known: BTreeMap<String, (Revision, Arc<T>)>,
     values: Arc<BTreeMap<String, Arc<T>>>,
 }
 
 impl<T: DeserializeOwned> Held<T> {
-    /// Those of a kind that are below the given parts.
+    /// Caches the records of a kind under the given key parts.
     pub fn new(kind: Kind, parts: &[&str]) -> Self {
         Held {
             kind,
@@ -29,14 +29,14 @@ impl<T: DeserializeOwned> Held<T> {
         }
     }
 
-    /// What was just written, by what its key adds to the prefix.
+    /// Adds a value that was just written, by its key suffix.
     pub fn know(&mut self, rest: String, revision: Revision, value: Arc<T>) {
         self.known.insert(rest, (revision, value));
     }
 
-    /// As [`Store::scan`] has them now.
+    /// Returns the same records as [`Store::scan`].
     pub fn look(&mut self, store: &Store) -> Result<Arc<BTreeMap<String, Arc<T>>>, StoreError> {
-        // Asked for first: what is written after it is looked at again.
+        // Read the counter first, so that a concurrent write causes another scan next time.
         let changes = store.changes(self.kind);
         if self.changes == Some(changes) {
             return Ok(Arc::clone(&self.values));
@@ -94,9 +94,9 @@ mod tests {
         store.commit(put("x", 3)).await.unwrap();
         let seen = held.look(&store).unwrap();
         assert_eq!(*seen["x"], 3);
-        assert!(Arc::ptr_eq(&kept, &seen["y"]), "decoded again for nothing");
+        assert!(Arc::ptr_eq(&kept, &seen["y"]), "an unchanged record was decoded again");
         let again = held.look(&store).unwrap();
-        assert!(Arc::ptr_eq(&seen, &again), "scanned again for nothing");
+        assert!(Arc::ptr_eq(&seen, &again), "an unchanged store was scanned again");
         let gone = Transaction::new().delete(Key::finding("a", "x"));
         store.commit(gone).await.unwrap();
         assert_eq!(values(&mut held), [("y".to_owned(), 2)]);
@@ -104,10 +104,10 @@ mod tests {
         let revision = store.commit(put("z", 5)).await.unwrap();
         held.know("z".to_owned(), revision, Arc::clone(&mine));
         let seen = held.look(&store).unwrap();
-        assert!(Arc::ptr_eq(&mine, &seen["z"]), "decoded what was known");
+        assert!(Arc::ptr_eq(&mine, &seen["z"]), "a known value was decoded");
         held.know("z".to_owned(), revision, Arc::new(6));
         store.commit(put("z", 7)).await.unwrap();
-        assert_eq!(*held.look(&store).unwrap()["z"], 7, "what is stored counts");
+        assert_eq!(*held.look(&store).unwrap()["z"], 7, "the stored value wins");
         assert_eq!(store.changes(Kind::Finding), none + 6);
         assert_eq!(store.changes(Kind::Cluster), 0);
     }

@@ -1,4 +1,4 @@
-//! Typed keys. A key is "kind/part/part"; numbers are zero-padded, so that keys sort as what they mean.
+//! Typed keys of the form "kind/part/part". Numbers are zero-padded, so that keys sort numerically.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -14,11 +14,11 @@ pub enum Kind {
     History,
     Meta,
     Node,
-    /// Node name -> node id, for as long as the node is not revoked.
+    /// Maps a node name to its ID until the node is revoked.
     NodeName,
     Operation,
     Order,
-    /// The one membership change of a cluster.
+    /// A cluster's membership lock.
     Slot,
     Token,
     User,
@@ -144,13 +144,13 @@ impl Prefix {
         &self.0
     }
 
-    /// What a key adds to this prefix, as it was given to [`Key::new`].
+    /// The unescaped suffix of a key after this prefix.
     pub(crate) fn rest(&self, key: &str) -> String {
         unescape(key.strip_prefix(&self.0).unwrap_or(key))
     }
 }
 
-/// Sorts as text in the order of the numbers.
+/// Pads a number so that text order equals numeric order.
 pub fn number(value: u64) -> String {
     format!("{value:020}")
 }

@@ -1,4 +1,4 @@
-//! One line of a text file with its checksum: "<16 hex digits> <JSON>".
+//! Checksummed JSON lines: "<16 hex digits> <JSON>".
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -11,7 +11,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Result<String, serde_json::Erro
     Ok(format!("{} {json}\n", checksum(json.as_bytes())))
 }
 
-/// The same of JSON that is written in its place, as it may be megabytes.
+/// Like [`encode`], but the JSON is written in place because it may be megabytes long.
 pub(crate) fn of(
     json: impl FnOnce(&mut Vec<u8>) -> std::io::Result<()>,
 ) -> std::io::Result<Vec<u8>> {
@@ -23,7 +23,7 @@ pub(crate) fn of(
     Ok(line)
 }
 
-/// None for a line that is damaged or cut short.
+/// Returns `None` for a corrupt or truncated line.
 pub(crate) fn decode<T: DeserializeOwned>(line: &str) -> Option<T> {
     let (stated, json) = line.strip_suffix('\n')?.split_once(' ')?;
     (stated == checksum(json.as_bytes()))

@@ -1,4 +1,4 @@
-//! One process at a time uses a store.
+//! The lock that gives one process exclusive use of a store.
 
 use super::StoreError;
 use nix::fcntl::{Flock, FlockArg};
@@ -6,7 +6,7 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Released when dropped, and by the kernel when the process ends in any way.
+/// Released when dropped, or by the kernel when the process exits.
 pub(crate) struct Lock {
     _held: Flock<File>,
 }

@@ -1,4 +1,4 @@
-//! Records in memory, and the form in which one record is stored.
+//! Records in memory, and their encoding in the database.
 
 use super::StoreError;
 use serde::{Deserialize, Serialize};
@@ -20,14 +20,14 @@ pub(crate) struct Record {
     pub value: Vec<u8>,
 }
 
-/// The form of a stored record; another form gets another number.
+/// The format version.
 const FORM: u8 = 1;
-/// Bytes of the checksum: 64 bits tell damage from data, they do not keep out an attacker.
+/// 64 bits detect corruption. They do not protect against an attacker.
 const CHECKSUM: usize = 8;
 const HEAD: usize = 1 + CHECKSUM + 8;
 
 impl Record {
-    /// form, checksum of (key, revision, value), revision, value.
+    /// The layout is: format version, checksum of (key, revision, value), revision, value.
     pub fn encode(&self, key: &str) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEAD + self.value.len());
         bytes.push(FORM);
@@ -40,20 +40,20 @@ impl Record {
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self, StoreError> {
         let damaged = |reason: &str| StoreError::Corrupt(format!("{key}: {reason}"));
         let [FORM, rest @ ..] = bytes else {
-            return Err(damaged("not a record of this version"));
+            return Err(damaged("unknown record format"));
         };
         let (checksum, rest) = rest
             .split_first_chunk::<CHECKSUM>()
-            .ok_or_else(|| damaged("cut short"))?;
+            .ok_or_else(|| damaged("truncated"))?;
         let (revision, value) = rest
             .split_first_chunk::<8>()
-            .ok_or_else(|| damaged("cut short"))?;
+            .ok_or_else(|| damaged("truncated"))?;
         let record = Record {
             revision: Revision(u64::from_be_bytes(*revision)),
             value: value.to_vec(),
         };
         if record.checksum(key) != *checksum {
-            return Err(damaged("its checksum differs"));
+            return Err(damaged("checksum mismatch"));
         }
         Ok(record)
     }
@@ -63,7 +63,7 @@ impl Record {
         u64::from_be_bytes(self.checksum(key))
     }
 
-    /// The key is part of it, so that a value under a wrong key is noticed too.
+    /// Includes the key, to detect a value under the wrong key.
     fn checksum(&self, key: &str) -> [u8; CHECKSUM] {
         let mut hash = Sha256::new();
         hash.update((key.len() as u64).to_be_bytes());
@@ -77,7 +77,7 @@ impl Record {
     }
 }
 
-/// None: removed.
+/// A value of `None` deletes the key.
 pub(crate) type Writes = BTreeMap<Arc<str>, Option<Arc<Record>>>;
 
 pub(crate) type Map = BTreeMap<Arc<str>, Arc<Record>>;
@@ -86,7 +86,7 @@ pub(crate) type Map = BTreeMap<Arc<str>, Arc<Record>>;
 pub(crate) struct Records {
     pub map: Map,
     pub revision: Revision,
-    /// How often something of each kind was written, by the first part of the key.
+    /// The number of writes by kind, which is the first part of the key.
     pub(super) changes: BTreeMap<String, u64>,
 }
 
@@ -105,7 +105,7 @@ impl Records {
         };
     }
 
-    /// A whole group.
+    /// Applies a whole group.
     pub fn advance(&mut self, writes: Writes, revision: Revision) {
         for (key, record) in writes {
             self.apply(key, record);
@@ -127,7 +127,7 @@ impl Records {
             .collect()
     }
 
-    /// The last ones, last first.
+    /// The last records under a prefix, in reverse order.
     pub fn last_below(&self, prefix: &str, limit: usize) -> Vec<(Arc<str>, Arc<Record>)> {
         let end = after(prefix);
         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -149,7 +149,7 @@ impl Records {
     }
 }
 
-/// The first text that is above everything with this prefix; prefixes end in '/', which is followed by '0'.
+/// The exclusive upper bound of a prefix. Prefixes end in '/', and the next character is '0'.
 fn after(prefix: &str) -> Option<String> {
     prefix.strip_suffix('/').map(|text| format!("{text}0"))
 }

@@ -1,4 +1,5 @@
-//! Opening the store: the database and what the tail adds to it if they are whole, otherwise one made anew from the newest export and the tail.
+//! Opens the store. If the database and the WAL are intact, the WAL is replayed. Otherwise the database is rebuilt from the newest export
+//! and the WAL.
 
 use super::disk::{Disk, check_space, sync_folder, wait_for_release};
 use super::lock::Lock;
@@ -9,10 +10,10 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// Revisions that are skipped after a restore: numbers given out by what was lost are not given out again.
+/// The number of revisions skipped after a restore, so that the revisions of lost commits are not reused.
 pub(crate) const GAP: u64 = 1_000_000;
 const DAMAGED: &str = "db.damaged-";
-/// In a damaged folder that was moved aside: what had happened.
+/// The file in a moved-aside database directory that describes the corruption.
 const NOTE: &str = "quorate-note.txt";
 
 pub(crate) struct Opened {
@@ -22,7 +23,7 @@ pub(crate) struct Opened {
     pub notices: Vec<String>,
 }
 
-/// Where the parts lie.
+/// The paths in the store's directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Places {
     pub folder: PathBuf,
@@ -70,7 +71,7 @@ pub(crate) fn open(places: &Places) -> Result<Opened, StoreError> {
 
 enum Attempt {
     Whole(Disk, Records),
-    /// Why, and what could be read all the same.
+    /// The reason, and the records that could be salvaged.
     Damaged(String, Option<Records>),
 }
 
@@ -78,9 +79,9 @@ fn attempt(places: &Places) -> Result<Attempt, StoreError> {
     let exports = places.exports();
     let exported = export::list(&exports)?.last().map(|(at, _)| *at);
     if !places.database().exists() {
-        // Also what a crash in the middle of a restore leaves.
+        // A crash during a restore also leaves this state.
         if exported.is_some() || !tail::list(&exports)?.is_empty() {
-            return Ok(Attempt::Damaged("the database is gone".to_owned(), None));
+            return Ok(Attempt::Damaged("the database is missing".to_owned(), None));
         }
         import(places, &Records::default())?;
         rename(&places.import(), &places.database())?;
@@ -97,7 +98,7 @@ fn attempt(places: &Places) -> Result<Attempt, StoreError> {
     let caught_up = match exported.filter(|at| records.revision < *at) {
         Some(exported) => Err(behind(records.revision, exported)),
         None if reached < promised => Err(behind(reached, promised)),
-        // What a killed process wrote last is relied on from here.
+        // A killed process may not have synced its last write, which is relied on from now on.
         None if reached == records.revision => disk.sync(),
         None => disk.write(&records, &sequel.writes, reached),
     };
@@ -112,7 +113,7 @@ fn attempt(places: &Places) -> Result<Attempt, StoreError> {
     }
 }
 
-/// sled uses again what was freed, but its file stays about as large as it ever was. Where this fails, the old one does as well.
+/// sled reuses freed space but never shrinks its file, so this rewrites the database. If that fails, the old one stays in use.
 pub(super) fn compacted(
     places: &Places,
     disk: Disk,
@@ -143,7 +144,7 @@ pub(super) fn behind(found: Revision, committed: Revision) -> StoreError {
     ))
 }
 
-/// Makes the new database beside the old one and then exchanges them, so that a crash at any point loses nothing.
+/// Builds the new database beside the old one and then swaps them, so that a crash at any point loses nothing.
 fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(), StoreError> {
     let copies = salvaged.into_iter().chain(backup(&places.exports())?);
     let Some(mut records) = copies.max_by_key(|it| it.revision) else {
@@ -158,7 +159,7 @@ fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(
         .promised
         .max(exported);
     records.revision = Revision(highest.0.saturating_add(GAP));
-    // No tail leads across the gap.
+    // No WAL segment spans the revision gap, so an export is needed.
     export::write(&places.exports(), &records)?;
     import(places, &records)?;
     let database = places.database();
@@ -179,7 +180,7 @@ fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(
     Ok(())
 }
 
-/// A store of these records in a folder that does not exist yet.
+/// Creates a store with these records in a directory that does not exist yet.
 pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreError> {
     let parent = places.folder.parent().unwrap_or(Path::new("/"));
     let making = Places {
@@ -200,7 +201,7 @@ pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreE
     sync_folder(parent)
 }
 
-/// A database beside the place where it belongs.
+/// Creates a database at the temporary import path.
 fn import(places: &Places, records: &Records) -> Result<(), StoreError> {
     Disk::create(&places.import(), records)
 }
@@ -217,7 +218,7 @@ fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
     fs::rename(from, to).map_err(|error| StoreError::io("rename", from, &error))
 }
 
-/// The newest whole export, continued by the tails. Without any export the tails alone do, if they start at nothing.
+/// The newest intact export with the WAL replayed on it. Without an export, a WAL that starts at revision 0 is enough.
 fn backup(exports: &Path) -> Result<Option<Records>, StoreError> {
     let exported = export::newest(exports)?;
     let has_export = exported.is_some();
@@ -227,7 +228,7 @@ fn backup(exports: &Path) -> Result<Option<Records>, StoreError> {
     Ok((has_export || records.revision > Revision::default()).then_some(records))
 }
 
-/// One for each damaged database that still lies there: looking at it and removing it ends the notice.
+/// Returns a notice for each corrupt database that was moved aside. Deleting the directory clears the notice.
 fn notices(folder: &Path) -> Result<Vec<String>, StoreError> {
     let fail = |error: std::io::Error| StoreError::io("list", folder, &error);
     let mut notices = Vec::new();
@@ -237,8 +238,7 @@ fn notices(folder: &Path) -> Result<Vec<String>, StoreError> {
         if name.is_some_and(|name| name.starts_with(DAMAGED)) {
             let note = fs::read_to_string(path.join(NOTE));
             notices.push(format!(
-                "the coordinator's store was damaged: {}. Check `quorate status` of every cluster; the damaged copy is \
-                 {}, remove it to end this notice",
+                "the coordinator's store was damaged: {}. Check `quorate status` of every cluster, then delete the damaged copy {} to clear this notice",
                 note.unwrap_or_else(|_| "restored from an export".to_owned()),
                 path.display()
             ));

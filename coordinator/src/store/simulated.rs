@@ -1,7 +1,7 @@
-//! A disk for simulations: in memory, outliving the coordinators that write to it, taking its time, and cut off by crashes.
+//! An in-memory disk for simulations. It outlives the coordinators that write to it, has latency, and loses writes in crashes.
 //!
-//! The queue, the groups and the conditions are those of every store; only the thread is a task here, so that a schedule runs in
-//! virtual time and follows from its seed.
+//! The queue, group commits and conditions are the real ones. Only the writer is a task instead of a thread, so that a simulation runs in
+//! virtual time and is determined by its seed.
 
 use super::record::{Records, Revision, Writes};
 use super::transaction::Change;
@@ -12,17 +12,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Which half of a write: a crash in the first one loses it, in the second one it is durable and nobody was told.
+/// The phase of a write. A crash in the first loses the write; after a crash in the second it is durable but unacknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Half {
     ToDisk,
     ToCaller,
 }
 
-/// Keys and their new records; none: removed.
+/// Keys and their new values. `None` is a deletion.
 pub type Written<'a> = [(&'a str, Option<&'a [u8]>)];
 
-/// How long one half of a write takes, by what it is about.
+/// Returns the duration of one phase of a write.
 pub type Latency = Box<dyn Fn(Half, &Written<'_>) -> Duration + Send + Sync>;
 
 pub struct SimulatedDisk {
@@ -32,9 +32,9 @@ pub struct SimulatedDisk {
 
 #[derive(Default)]
 struct State {
-    /// What is durable.
+    /// The durable records.
     records: Records,
-    /// Coordinators that opened it so far; only the last one's writes arrive.
+    /// Counts opens and crashes. Only the latest coordinator's writes succeed.
     lives: u64,
 }
 
@@ -46,18 +46,18 @@ impl SimulatedDisk {
         })
     }
 
-    /// The coordinator has died: what it has under way is lost, unless it is durable already.
+    /// Simulates a coordinator crash, which loses the writes that are not durable yet.
     pub fn crash(&self) {
         self.lock().lives += 1;
     }
 
-    /// What is durable on the other one now, as a backup takes it.
+    /// Copies the other disk's durable records, as a backup and restore would.
     pub fn take_over(&self, other: &SimulatedDisk) {
         let records = other.lock().records.clone();
         self.lock().records = records;
     }
 
-    /// All durable records, for whoever checks them.
+    /// All durable records.
     pub fn contents(&self) -> Vec<(String, Vec<u8>)> {
         let state = self.lock();
         let records = state.records.map.iter();
@@ -135,7 +135,7 @@ impl Backend for Life {
     }
 }
 
-/// The writer as a task.
+/// Runs the writer as a task.
 pub(super) async fn run(
     disk: Arc<SimulatedDisk>,
     number: u64,

@@ -1,4 +1,4 @@
-//! A group of transactions on its way to the disk: each is judged on what the ones before it will have written.
+//! Stages a group of transactions. The conditions of each are checked against the writes of those before it.
 
 use super::record::{Record, Records, Revision, Writes};
 use super::transaction::{Change, Condition};
@@ -12,7 +12,7 @@ pub(crate) struct Staged<'a> {
     audit: AuditRange,
 }
 
-/// First and next number of the audit trail.
+/// The first and the next sequence number of the audit log.
 #[derive(Clone, Copy)]
 struct AuditRange {
     first: u64,
@@ -29,7 +29,7 @@ impl<'a> Staged<'a> {
         }
     }
 
-    /// Adds all of the transaction, or nothing of it.
+    /// Adds the transaction atomically.
     pub fn add(&mut self, transaction: Transaction) -> Result<Revision, StoreError> {
         if let Some(broken) = transaction.broken {
             return Err(broken);

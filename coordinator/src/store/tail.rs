@@ -1,7 +1,7 @@
-//! The write-ahead log: what was committed, one line for each group, on disk before it is acknowledged. The database follows a moment
-//! later, and takes from here what it lacks after a crash. With the export before them, the tails rebuild it in full.
+//! The write-ahead log. Each group commit is one line, which is on disk before it is acknowledged. The database follows shortly after, and
+//! catches up from the WAL after a crash. An export plus the segments after it can rebuild the whole database.
 //!
-//! A tail is named after the revision that it leads on from, and ends where the next one starts.
+//! A segment is a file "tail-REVISION". It continues from that revision and ends where the next segment starts.
 
 use super::disk::sync_folder;
 use super::line;
@@ -16,14 +16,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const PREFIX: &str = "tail-";
-/// Zeros that are written ahead, room for some hundred commits. A sync that has to record a file's new length takes twice as long.
+/// Zeros preallocated for a few hundred commits. A sync that must record a new file length takes twice as long.
 const AHEAD: usize = 256 * 1024;
 
 pub(crate) struct Tail {
     path: PathBuf,
     file: File,
     last: Revision,
-    /// Of the file, with its zeros.
+    /// The file length, including the preallocated zeros.
     length: u64,
     pub commits: u64,
     pub bytes: u64,
@@ -36,7 +36,7 @@ struct Group {
     writes: Vec<Written>,
 }
 
-/// A record, or the key of a removed one, which has no revision.
+/// A record, or a deletion if the revision is 0.
 #[derive(Deserialize)]
 pub(crate) struct Written {
     key: String,
@@ -44,23 +44,23 @@ pub(crate) struct Written {
     value: Box<RawValue>,
 }
 
-/// What the tails hold after some revision.
+/// The content of the WAL after some revision.
 pub(crate) struct Sequel {
     pub writes: Writes,
-    /// Where these lead.
+    /// The revision that the writes lead to.
     pub reached: Revision,
-    /// The newest that is known to have been committed: beyond `reached` if something in between is damaged.
+    /// The newest revision known to be committed. It is higher than `reached` if a line in between is corrupt.
     pub promised: Revision,
 }
 
 impl Tail {
-    /// A new file for what follows the given revision.
+    /// Starts a segment that continues from the given revision.
     pub fn start(folder: &Path, revision: Revision) -> Result<Self, StoreError> {
         let path = folder.join(format!("{PREFIX}{}", number(revision.0)));
         let file = OpenOptions::new()
             .create(true)
             .write(true)
-            // A file of that name holds nothing that was acknowledged.
+            // An existing file with this name has no acknowledged commits.
             .truncate(true)
             .mode(0o600)
             .open(&path)
@@ -77,7 +77,7 @@ impl Tail {
         })
     }
 
-    /// Returns once the group is on the disk. After an error another tail has to be started.
+    /// Returns once the group is on disk. After an error a new segment must be started.
     pub fn append(&mut self, writes: &Writes, revision: Revision) -> Result<(), StoreError> {
         let fail = |error: std::io::Error| StoreError::io("write", &self.path, &error);
         let group = |out: &mut Vec<u8>| Group::write(out, self.last, revision, writes);
@@ -113,7 +113,7 @@ impl Group {
 }
 
 impl Written {
-    /// Not by serde, which would parse the value only to find that it is JSON already.
+    /// Bypasses serde, which would parse the value although it is already JSON.
     pub fn write(out: &mut Vec<u8>, key: &str, record: Option<&Record>) -> std::io::Result<()> {
         out.write_all(br#"{"key":"#)?;
         serde_json::to_writer(&mut *out, key)?;
@@ -137,12 +137,12 @@ impl Written {
     }
 }
 
-/// All tails with the revision that each starts from, oldest first.
+/// Lists the segments with their start revisions, oldest first.
 pub(crate) fn list(folder: &Path) -> Result<Vec<(Revision, PathBuf)>, StoreError> {
     super::export::numbered(folder, PREFIX, "")
 }
 
-/// What leads on from a revision without a gap.
+/// Reads the writes that continue from a revision without a gap.
 pub(crate) fn after(folder: &Path, revision: Revision) -> Result<Sequel, StoreError> {
     let mut sequel = Sequel {
         writes: Writes::new(),
@@ -157,7 +157,7 @@ pub(crate) fn after(folder: &Path, revision: Revision) -> Result<Sequel, StoreEr
             continue;
         }
         read(path, |group| {
-            // Its write failed, and its revisions were given out again.
+            // This write failed, and the next segment reused its revisions.
             if group.from >= end {
                 return;
             }
@@ -172,12 +172,12 @@ pub(crate) fn after(folder: &Path, revision: Revision) -> Result<Sequel, StoreEr
     Ok(sequel)
 }
 
-/// All lines that are whole. A crash tears the last one only, so one that follows a torn line tells of damage. Damage at the
-/// very end looks like a crash: against that there is the database, from a second later on.
+/// Reads all intact lines. A crash can tear only the last line, so an intact line after a torn one indicates corruption. Corruption of the
+/// last line looks like a crash; the database covers that case from a second later on.
 fn read(path: &Path, mut each: impl FnMut(Group)) -> Result<(), StoreError> {
     let fail = |error: std::io::Error| StoreError::io("read", path, &error);
     let mut reader = BufReader::new(File::open(path).map_err(fail)?);
-    // What a killed process wrote last is relied on from here.
+    // A killed process may not have synced its last write, which is relied on from now on.
     reader.get_ref().sync_all().map_err(fail)?;
     let mut text = Vec::new();
     while reader.read_until(b'\n', &mut text).map_err(fail)? > 0 {

@@ -1,9 +1,9 @@
-//! What is written together, or not at all.
+//! Atomic transactions.
 
 use super::{Key, Prefix, Revision, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Writes, the conditions under which they are right, and a line for the audit trail.
+/// Writes, their preconditions, and audit entries.
 #[derive(Debug, Default)]
 pub struct Transaction {
     pub(crate) changes: Vec<Change>,
@@ -19,7 +19,7 @@ pub(crate) enum Change {
     DeleteAll(Prefix),
 }
 
-/// Checked at the moment of the write; one that does not hold is [`StoreError::Conflict`].
+/// Checked at commit time. A failed condition causes [`StoreError::Conflict`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     Absent(Key),
@@ -41,11 +41,11 @@ impl Transaction {
 
     pub fn put<T: Serialize + ?Sized>(mut self, key: Key, value: &T) -> Self {
         match serde_json::to_vec(value) {
-            // A copy without room to grow: it stays in memory.
+            // Copy to drop the spare capacity, because the value stays in memory.
             Ok(bytes) => self
                 .changes
                 .push(Change::Put(key, bytes.as_slice().to_vec())),
-            // Reported by the commit, so that a chain of puts needs no question marks.
+            // The commit reports the error, so that calls can be chained.
             Err(error) => {
                 self.broken.get_or_insert(StoreError::Encode {
                     key: key.to_string(),
@@ -79,7 +79,7 @@ impl Transaction {
         self.require(Condition::Unchanged(key, revision))
     }
 
-    /// `who` is an identity such as "admin/root". No secrets in `detail`.
+    /// `who` is an identity such as "admin/root". `detail` must not contain secrets.
     pub fn audit(mut self, who: &str, what: &str, detail: impl Into<String>) -> Self {
         self.audit.push(AuditRecord {
             unix_ms: crate::clock::unix_ms(),

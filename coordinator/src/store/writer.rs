@@ -1,11 +1,11 @@
-//! The one thread that writes. Takes all that waits as one group, so that one fsync serves many callers.
+//! The writer thread. It commits all queued transactions as one group, so that one fsync serves many callers.
 
 use super::record::{Records, Revision, Writes};
 use super::staged::Staged;
 use super::{Shared, StoreError, Transaction};
 use tokio::sync::{mpsc, oneshot};
 
-/// Transactions of one group: enough to hide any fsync, few enough that the first one does not wait for long.
+/// Large enough to amortize any fsync, and small enough that the first transaction does not wait long.
 const MAX_GROUP: usize = 1024;
 
 pub(crate) enum Job {
@@ -15,7 +15,6 @@ pub(crate) enum Job {
 
 pub(crate) type Reply = oneshot::Sender<Result<Revision, StoreError>>;
 
-/// Where groups go.
 pub(crate) trait Backend: Sized + Send + 'static {
     /// Returns once the group is durable.
     fn write(
@@ -43,7 +42,7 @@ pub(crate) fn run(mut backend: impl Backend, shared: &Shared, mut jobs: mpsc::Re
             break;
         }
     }
-    // What was sent before the end was asked for is still written; later senders find the queue closed.
+    // Write the transactions that are already queued. Later senders find the queue closed.
     let mut rest = Vec::new();
     while let Ok(job) = jobs.try_recv() {
         match job {
@@ -75,7 +74,7 @@ pub(super) fn collect(
     (group, false)
 }
 
-/// Returns what each caller is to be told.
+/// Returns each caller's result.
 pub(super) fn commit(
     backend: &mut impl Backend,
     shared: &Shared,
@@ -110,7 +109,7 @@ pub(super) fn commit(
 
 pub(super) fn answer_all(answers: Vec<(Reply, Result<Revision, StoreError>)>) {
     for (reply, result) in answers {
-        // A caller that has gone away needs no answer.
+        // The caller may have stopped waiting.
         let _ = reply.send(result);
     }
 }

@@ -1,23 +1,24 @@
-//! A state belongs to one machine. A copy that was simply started on another would count as the newer coordinator, however old its records.
+//! Binds the state to one machine. Otherwise a copy started on another machine would count as the newer coordinator, however old its
+//! records are.
 
 use crate::store::{Key, Store, Transaction};
 use quorate_proto::v1::Problem;
 
 const MACHINE_ID: &str = "/etc/machine-id";
 
-/// The id of the machine that first ran on this state since it was made or restored.
+/// The key of the ID of the first machine that used this state since init or restore.
 pub fn key() -> Key {
     Key::meta("machine")
 }
 
-/// Fails if the state is another machine's.
+/// Fails if the state belongs to another machine.
 pub async fn claim(store: &Store) -> Result<(), Problem> {
     let id = std::fs::read_to_string(MACHINE_ID).unwrap_or_default();
     claim_as(store, id.trim()).await
 }
 
 async fn claim_as(store: &Store, id: &str) -> Result<(), Problem> {
-    // As in many containers: only the epoch tells two of them apart.
+    // Many containers have no machine ID. Then only the epoch distinguishes coordinators.
     if id.is_empty() {
         return Ok(());
     }
@@ -34,12 +35,11 @@ async fn claim_as(store: &Store, id: &str) -> Result<(), Problem> {
 }
 
 fn copied() -> Problem {
-    Problem::new("refused-copied", "this state is that of another machine's coordinator")
+    Problem::new("refused-copied", "the state directory belongs to the coordinator of another machine")
         .at(MACHINE_ID)
-        .because("it was copied here, or this machine has got a new id; agents could be split between the two")
+        .because("it was copied here, or this machine's ID has changed; agents could be split between two coordinators")
         .next(
-            "if this one is to be the coordinator: systemctl stop quorate-coordinator on both, then here: \
-             quorate backup --offline FILE; quorate restore --force FILE",
+            "to make this machine the coordinator: systemctl stop quorate-coordinator on both, then run here: quorate backup --offline FILE; quorate restore --force FILE",
         )
 }
 

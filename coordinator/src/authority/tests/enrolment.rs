@@ -1,4 +1,4 @@
-//! Nodes: tokens, names, replacement, revocation.
+//! Tests of node enrollment: tokens, names, replacement and revocation.
 
 use super::*;
 
@@ -46,7 +46,7 @@ async fn of_many_machines_with_one_token_one_gets_in() {
         let authority = Arc::clone(&bench.authority);
         let key = KeyRequest::generate().unwrap();
         let request = request(&token, &format!("n{at}"), &format!("m{at}"), &key);
-        // Each from an address of its own, so that the limit of tries is not what decides.
+        // Use different addresses, so that the rate limit does not apply.
         let peer = IpAddr::V4(Ipv4Addr::from(at));
         tasks.spawn(async move { authority.enroll(peer, &request, false).await.is_ok() });
     }

@@ -1,4 +1,4 @@
-//! What lasts and what is forgotten.
+//! Tests of record expiry and renewal limits.
 
 use super::*;
 
@@ -52,7 +52,7 @@ async fn what_is_over_is_forgotten() {
     assert_eq!(count(), (0, 0, 1));
 }
 
-/// Also one with a clock that is more than a year ahead, until somebody sets it right.
+/// This includes a restart with a clock that is temporarily more than a year ahead.
 #[tokio::test]
 async fn revocations_survive_a_restart() {
     let folder = tempfile::tempdir().unwrap();
@@ -70,7 +70,7 @@ async fn revocations_survive_a_restart() {
     let serial = &inspect_pem(&made.certificate_pem).unwrap()[0].serial;
     assert!(open().is_denied(&viewer, serial));
     let year: i64 = 400 * 24 * 3600;
-    // By how much the clock is ahead, and for how long the coordinator has run: each start and each hour looks for what is over.
+    // The clock offset and the coordinator's uptime. Expired records are pruned at startup and every hour.
     for (ahead, ran, denied) in [
         (0, 0, true),
         (year, 0, true),

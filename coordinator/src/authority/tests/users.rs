@@ -1,4 +1,4 @@
-//! People.
+//! Tests of users and their roles.
 
 use super::*;
 
@@ -49,7 +49,6 @@ async fn users_hold_one_role() {
     assert!(authority.revoke_user("admin/root", "root").await.is_err());
 }
 
-/// People read the trail.
 #[tokio::test]
 async fn the_audit_trail_has_a_readable_end() {
     let bench = bench();

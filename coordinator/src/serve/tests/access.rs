@@ -1,4 +1,4 @@
-//! Who gets in, and who does not.
+//! Tests of authentication and authorization.
 
 use super::bench::*;
 use crate::server::problem;
@@ -115,7 +115,7 @@ async fn only_certificates_of_this_authority_with_an_identity_count() {
         (&ours, &leaf, long_ago, false),
     ];
     for (at, (ca, leaf, when, expected)) in cases.into_iter().enumerate() {
-        // The test's own CA began to be valid at init: an earlier date fails in making, which is as good.
+        // The CA is valid only since init, so issuing with an earlier date may fail. That counts as a rejection.
         let Ok(made) = ca.issue(leaf, when) else {
             assert!(!expected);
             continue;

@@ -1,4 +1,4 @@
-//! A coordinator and those who call it.
+//! Test harness: a running coordinator, and clients for operators and agents.
 
 use crate::backup::{RestoreReport, Restoring, restore};
 use crate::cli::context::Context;
@@ -27,7 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
-/// Nothing here takes long; only a hang meets it.
+/// Only a hang reaches this timeout.
 pub const LIMIT: Duration = Duration::from_secs(10);
 
 pub struct Bench {
@@ -66,7 +66,7 @@ impl Bench {
         }
     }
 
-    /// As the command line receives it.
+    /// Downloads a backup as the command line does.
     pub async fn backup(&self) -> PathBuf {
         let mut admin = self.operator(&self.admin).await;
         let answer = admin.backup(BackupRequest {}).await.unwrap();
@@ -80,7 +80,7 @@ impl Bench {
         file
     }
 
-    /// Another machine, which a backup was brought to.
+    /// Restores a backup as if on another machine.
     pub async fn restored(backup: &Path) -> (Self, RestoreReport) {
         let folder = tempfile::tempdir().unwrap();
         let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
@@ -143,7 +143,7 @@ impl Bench {
         answer.map(tonic::Response::into_inner)
     }
 
-    /// An enrolled node.
+    /// Enrolls a node.
     pub async fn node(&self, name: &str) -> TestNode {
         let token = self.token("").await;
         let key = KeyRequest::generate().unwrap();
@@ -254,7 +254,7 @@ impl TestNode {
         TestSession { say, hear }
     }
 
-    /// A session that has been welcomed.
+    /// Opens a session and waits for the welcome.
     pub async fn session(&self) -> TestSession {
         let mut session = self.open(&self.id).await;
         assert!(matches!(session.next().await, Some(ToAgent::Welcome(_))));
@@ -267,11 +267,11 @@ impl TestSession {
         self.say.send(message(what)).await.unwrap();
     }
 
-    /// None: the stream has ended in any way.
+    /// Returns `None` when the stream ends or fails.
     pub async fn next(&mut self) -> Option<ToAgent> {
         let heard = timeout(LIMIT, self.hear.message())
             .await
-            .expect("nothing was said");
+            .expect("no message arrived in time");
         heard.ok().flatten().and_then(|message| message.message)
     }
 }
@@ -282,7 +282,7 @@ fn message(what: FromAgent) -> AgentMessage {
     }
 }
 
-/// Asks until it is so.
+/// Polls until the condition holds.
 pub async fn until<F: Future<Output = bool>>(mut so: impl FnMut() -> F) {
     timeout(LIMIT, async {
         while !so().await {
@@ -290,5 +290,5 @@ pub async fn until<F: Future<Output = bool>>(mut so: impl FnMut() -> F) {
         }
     })
     .await
-    .expect("it never became so");
+    .expect("the condition did not hold in time");
 }

@@ -1,4 +1,4 @@
-//! Logs on their way from an agent to an operator.
+//! Tests of log streaming from an agent to an operator.
 
 use super::bench::*;
 use crate::server::problem;

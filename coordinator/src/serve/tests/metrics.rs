@@ -1,4 +1,4 @@
-//! What monitoring gets, over a real connection.
+//! Tests of the metrics and health endpoints over a real connection.
 
 use super::bench::*;
 use crate::serve::metrics_listener;
@@ -11,11 +11,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The whole answer; empty: the connection was closed.
+/// Returns the whole response, which is empty if the server closed the connection.
 async fn ask(bench: &Bench, request: &str) -> String {
     let address = bench.daemon.metrics_address.unwrap();
     let mut stream = TcpStream::connect(address).await.unwrap();
-    // A server that has heard enough closes before all is written.
+    // The server may close the connection before the whole request is written.
     let _ = stream.write_all(request.as_bytes()).await;
     let mut answer = Vec::new();
     let read = stream.read_to_end(&mut answer);
@@ -47,9 +47,9 @@ async fn a_scrape_tells_of_nodes_and_their_certificates() {
     let report = NodeReport {
         certificates: vec![
             certificate("api-server", "/api\"server.crt", 1_900_000_000),
-            // Of a kind the first end counts.
+            // The earliest expiry of a kind is exported.
             certificate("api-server", "/api\"server.crt", 1_800_000_000),
-            // A scrape with the same labels twice would be refused as a whole.
+            // Prometheus would reject a scrape with duplicate labels.
             unreadable.clone(),
             unreadable,
         ],
@@ -83,7 +83,7 @@ async fn a_scrape_tells_of_nodes_and_their_certificates() {
     assert_eq!(
         answer.matches("kind=\"etcd-peer\"").count(),
         1,
-        "an end that is not known is no end"
+        "an unknown expiry is not exported"
     );
     let admin = &mut bench.operator(&bench.admin).await;
     let gone = RevokeNodeRequest { name: "n1".into() };
@@ -116,20 +116,20 @@ fn ends(kind: &str, unix: i64) -> String {
     format!("quorate_certificate_expiry_timestamp_seconds{{cluster=\"\",kind=\"{kind}\"}} {unix}")
 }
 
-/// Names as the answer's types give them.
+/// The metric names in the TYPE lines of a response.
 fn exposed(answer: &str) -> BTreeSet<&str> {
     let types = answer.lines().filter_map(|it| it.strip_prefix("# TYPE "));
     types.filter_map(|it| it.split(' ').next()).collect()
 }
 
-/// What looks like a metric's name in a text.
+/// The words in a text that look like metric names.
 fn named(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let metric = |word: &&str| word.starts_with("quorate_") || word.starts_with("process_");
     words.filter(metric).collect()
 }
 
-/// The manual has all of them and no other, and what is packaged for Grafana and Prometheus asks for nothing else.
+/// The manual lists exactly the exported metrics, and the Grafana dashboard and the alerts use no others.
 #[tokio::test]
 async fn what_is_exposed_is_what_others_are_told() {
     const MANUAL: &str = include_str!("../../../../packaging/man/coordinator/quorate-metrics.7");
@@ -234,7 +234,7 @@ async fn nothing_else_is_served() {
     ] {
         let answer = ask(&bench, &request).await;
         let start: String = request.chars().take(30).collect();
-        // One that is cut off may not even get the answer.
+        // An oversized request may be closed without a response.
         let cut = answer.is_empty() && request.len() > 10_000;
         assert!(answer.starts_with(want) || cut, "{start}: {answer}");
     }

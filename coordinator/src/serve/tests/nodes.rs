@@ -1,4 +1,4 @@
-//! Nodes from their token to their end.
+//! Tests of a node's lifecycle, from enrollment to revocation.
 
 use super::bench::*;
 use crate::server::operator::OperatorService;
@@ -47,7 +47,7 @@ async fn a_session_shows_in_the_list() {
     assert_eq!(host.versions["etcd"], "3.5.24");
     assert!(listed.peer_address.starts_with("127.0.0.1:"));
 
-    // Answered, so that the agent knows until when it was heard.
+    // The reply tells the agent when it was last heard.
     let beat = Heartbeat {
         sequence: 7,
         unix_ms: 1,
@@ -102,7 +102,7 @@ async fn a_node_is_out_though_the_caller_left_during_the_commit() {
     let service = OperatorService::new(bench.daemon.parts.clone(), Default::default());
     tokio::select! {
         biased;
-        _ = service.revoke_node(request) => panic!("it was not cut short"),
+        _ = service.revoke_node(request) => panic!("the call finished before it was dropped"),
         () = std::future::ready(()) => {}
     }
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
@@ -169,7 +169,7 @@ async fn a_renewed_certificate_serves_as_the_old_one_did() {
     node.session().await;
 }
 
-/// The certificate that a new connection is shown.
+/// The serving certificate that a new connection sees.
 async fn served(node: &TestNode) -> Vec<u8> {
     let config = client_config(&node.material).unwrap();
     let stream = TcpStream::connect(node.address).await.unwrap();
@@ -194,7 +194,7 @@ async fn a_new_serving_certificate_ends_no_session() {
     };
     session.say(FromAgent::Heartbeat(beat)).await;
     assert_eq!(session.next().await, Some(ToAgent::Heard(beat)));
-    // Enrolment, on its own port, goes on too.
+    // Enrollment also still works on its own port.
     bench.node("n2").await.session().await;
 }
 

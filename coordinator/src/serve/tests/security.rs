@@ -1,4 +1,4 @@
-//! What a coordinator must withstand, on real listeners with real TLS. SECURITY.md says where the rest is tested.
+//! Security tests against real listeners with real TLS. SECURITY.md lists the others.
 
 mod certificates;
 mod floods;

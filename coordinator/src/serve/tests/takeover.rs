@@ -1,4 +1,4 @@
-//! A coordinator brought to another machine, with the old one still running.
+//! Tests of restoring a coordinator on another machine while the old one still runs.
 
 use super::bench::*;
 use crate::backup::{self, Restoring, restore};
@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Callers that change something at the same time.
+/// The number of concurrent writers.
 const CALLERS: usize = 4;
 
 fn code(status: &tonic::Status) -> String {
@@ -37,7 +37,7 @@ fn at(node: &TestNode, bench: &Bench) -> TestNode {
     }
 }
 
-/// What an agent says that has heard this welcome.
+/// The hello of an agent that has received this welcome.
 fn hello(node: &TestNode, heard: &Welcome, telling: bool) -> Hello {
     Hello {
         node_id: node.id.clone(),
@@ -80,10 +80,10 @@ async fn a_backup_under_load_holds_what_was_acknowledged_before_it() {
     let there: BTreeSet<String> = there.into_iter().map(|token| token.id).collect();
     assert!(
         there.is_superset(&before),
-        "something acknowledged is missing"
+        "an acknowledged token is missing"
     );
-    assert!(there.is_subset(&all), "something that never was");
-    // That it was made is on record in both.
+    assert!(there.is_subset(&all), "the backup has an unknown token");
+    // Both audit logs record the backup.
     for one in [&*bench, &new] {
         let audit = one.daemon.parts.store.audit(usize::MAX).unwrap();
         assert!(audit.iter().any(|(_, line)| line.what == "backup"));
@@ -99,13 +99,13 @@ async fn nodes_find_the_new_one_and_the_old_one_steps_back() {
     let (new, report) = Bench::restored(&file).await;
     assert_eq!(report.pin, old.daemon.parts.authority.pin());
 
-    // The certificate of before is good there.
+    // The new coordinator accepts the existing certificate.
     let heard = welcome(&at(&one, &new)).await;
     assert_eq!(heard.epoch, new.daemon.parts.tenure.epoch());
     assert!(heard.epoch > old.daemon.parts.tenure.epoch());
     until(|| async { new.listed("n1").await.host.is_none() }).await;
 
-    // An order of the old one would be refused by its epoch; the old one learns of it by the hello.
+    // The hello tells the old coordinator that it is superseded.
     let mut session = one.say_hello(hello(&one, &heard, true)).await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert!(matches!(
@@ -132,14 +132,14 @@ async fn nodes_find_the_new_one_and_the_old_one_steps_back() {
         "{notices:?}"
     );
 
-    // A restart does not bring it back, and its state can still be saved.
+    // It stays superseded after a restart, and can still be backed up.
     let old = old.restart().await;
     assert!(old.daemon.parts.tenure.epoch() < heard.epoch);
     let mut admin = old.operator(&old.admin).await;
     let refused = admin.create_token(CreateTokenRequest::default()).await;
     assert_eq!(code(&refused.unwrap_err()), "refused-superseded");
     assert!(backup::check(&old.backup().await).is_ok());
-    // The new one is not impressed by anything of the old one.
+    // The new coordinator is not affected.
     let theirs = welcome(&at(&two, &new)).await;
     assert_eq!(theirs.epoch, heard.epoch);
     new.token("n9").await;
@@ -280,7 +280,7 @@ async fn what_is_wrong_changes_nothing() {
     assert!(restoring(&file, "a:1").await.unwrap().moved.is_empty());
     let key = |folder: &Path| std::fs::read(folder.join("ca/ca.key")).unwrap();
     let before = key(&state);
-    // Held by one that runs.
+    // A running coordinator holds the store's lock.
     let store = crate::store::Store::open(&state.join("store")).unwrap();
     assert_eq!(restoring(&file, "a:1").await.unwrap_err(), "store-locked");
     store.close().await;

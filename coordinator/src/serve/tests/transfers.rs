@@ -1,4 +1,4 @@
-//! Artifacts from an operator to a node.
+//! Tests of artifact uploads and downloads.
 
 use super::bench::*;
 use crate::server::problem;

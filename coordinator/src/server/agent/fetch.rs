@@ -1,4 +1,4 @@
-//! Artifacts on their way to nodes.
+//! Streams artifacts to nodes.
 
 use crate::artifacts::Artifacts;
 use crate::server::gate::{Bound, Gate, Pass};
@@ -16,19 +16,19 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Downloads of one node, those that wait included: an agent asks for four at a time, so that this is twice what it needs
-/// after a restart. More than half of all turns are left whatever one node does, or files that it never reads.
+/// The limit on open downloads, including queued ones. An agent requests four at a time, so a node may have twice what it needs after a
+/// restart. One node can never hold more than half of the send permits, even if it reads nothing.
 const OPEN: Bound = Bound {
     total: 8192,
     each: 16,
 };
-/// Files sent at a time; the others wait for their turn. Each holds some chunks in memory, together about 100 MiB.
+/// The number of files sent concurrently. Each buffers a few chunks, about 100 MiB in total.
 const AT_A_TIME: usize = 128;
 /// Chunks read ahead of the network.
 const AHEAD: usize = 1;
-/// A receiver that takes no chunk for so long gives its turn to another; it can ask again from where it was.
+/// A receiver that reads no chunk for this long loses its permit. It can resume from its offset.
 const STALLED: Duration = Duration::from_secs(60);
-/// Who waits for a turn gets an empty chunk this often: agents take half a minute of silence for a broken stream.
+/// A queued download gets an empty chunk this often, because agents treat 30 s of silence as a broken stream.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
 pub type Chunks = ReceiverStream<Result<ArtifactChunk, Status>>;
@@ -48,11 +48,11 @@ impl Fetches {
         }
     }
 
-    /// Answers at once whether there is such an artifact; the content follows when it is this one's turn.
+    /// Fails at once if the artifact does not exist. The content follows when a send permit is free.
     pub async fn start(&self, node: &str, digest: &str, offset: u64) -> Result<Chunks, Problem> {
         let place = self.open.enter(node.to_owned()).ok_or_else(|| {
-            Problem::new("exhausted-downloads", "too many downloads at a time")
-                .next("wait for those under way; the agent asks again by itself")
+            Problem::new("exhausted-downloads", "too many concurrent downloads")
+                .next("wait for running downloads to finish; the agent retries automatically")
         })?;
         let (file, left) = self.artifacts.read(digest, offset).await?;
         let (sender, chunks) = mpsc::channel(AHEAD);
@@ -66,7 +66,7 @@ impl Fetches {
     }
 }
 
-/// None: the receiver has left.
+/// Waits for a send permit. Returns `None` if the receiver disconnects.
 async fn turn(
     turns: Arc<Semaphore>,
     to: &Sender<Result<ArtifactChunk, Status>>,
@@ -99,7 +99,7 @@ async fn send(
     }
 }
 
-/// One chunk, full unless it is the last one.
+/// Reads one chunk, which is full unless it is the last.
 async fn next(file: &mut File, left: u64) -> Result<Vec<u8>, Problem> {
     let size =
         usize::try_from(left).map_or(ARTIFACT_CHUNK_BYTES, |left| left.min(ARTIFACT_CHUNK_BYTES));

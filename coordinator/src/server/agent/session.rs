@@ -1,4 +1,4 @@
-//! One agent's session, from hello to its end. A stream that ends without a goodbye is a lost agent.
+//! Serves one agent's session. If the stream ends without a goodbye, the agent counts as lost.
 
 use crate::clock;
 use crate::meters::METERS;
@@ -15,11 +15,11 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-/// An agent says hello with its first bytes.
+/// An agent sends its hello immediately.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 const LOST_AFTER: Duration = Duration::from_secs(LOST_AFTER_SECONDS);
 
-/// One task an agent, for as long as it is connected: what is needed for a moment only is boxed, so that the task stays small.
+/// This task lives as long as the agent is connected, so short-lived futures are boxed to keep it small.
 pub async fn serve(
     parts: Arc<Parts>,
     node: Node,
@@ -37,7 +37,7 @@ pub async fn serve(
     tracing::info!(node = session.node.name, clean, "session ended");
 }
 
-/// None: it was sent away.
+/// Returns `None` if the session was rejected.
 async fn begin(
     parts: &Parts,
     node: Node,
@@ -63,7 +63,7 @@ async fn begin(
         let _ = outbox.try_send(Box::new(goodbye(SUPERSEDED)));
         return None;
     }
-    // The first message, before the engine can send any.
+    // Queue the welcome before the engine can send anything.
     let _ = outbox.try_send(Box::new(welcome(parts)));
     parts.sessions.open(node, hello, address, outbox).await
 }
@@ -77,7 +77,7 @@ fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Resu
             let claimed: String = hello.node_id.chars().take(64).collect();
             Err(Problem::new(
                 "denied-node",
-                "the hello is not that of the certificate's node",
+                "the node ID in the hello does not match the certificate",
             )
             .because(claimed))
         }
@@ -93,7 +93,7 @@ fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Resu
         )
         | None => Err(Problem::new(
             "invalid-hello",
-            "the first message is no hello",
+            "the first message is not a hello",
         )),
     }
 }
@@ -116,13 +116,13 @@ fn welcome(parts: &Parts) -> CoordinatorMessage {
     }
 }
 
-/// Well before its connection ends, and each at a moment of its own: agents that came together in a storm would come in step every hour.
-/// `random`: 0..1.
+/// A session ends well before its connection does, with jitter, so that agents that connected together do not reconnect together every
+/// hour. `random` is between 0 and 1.
 fn lifetime(random: f64) -> Duration {
     MAX_AGE.mul_f64(0.7 + 0.25 * random.clamp(0.0, 1.0))
 }
 
-/// Returns whether it ended as it should.
+/// Returns whether the session ended cleanly.
 async fn listen(
     parts: &Parts,
     session: &Session,
@@ -130,7 +130,7 @@ async fn listen(
     shutdown: &CancellationToken,
 ) -> bool {
     let old = sleep(lifetime(rand::random()));
-    // Made once, not for each message: timers and tokens take locks that all sessions share.
+    // Create these once, not per message: timers and tokens take locks that all sessions share.
     let (ended, shutdown) = (session.ended.cancelled(), shutdown.cancelled());
     let silence = sleep(LOST_AFTER);
     tokio::pin!(old, ended, shutdown, silence);
@@ -141,7 +141,7 @@ async fn listen(
         let received = tokio::select! {
             biased;
             () = &mut old => {
-                let goodbye = goodbye("the session is as old as one may be, another follows");
+                let goodbye = goodbye("the session has reached its maximum age; reconnect");
                 let _ = parts.sessions.send(&session.node.name, goodbye);
                 return true;
             }
@@ -149,7 +149,7 @@ async fn listen(
             () = &mut shutdown => return false,
             received = incoming.message() => received,
             () = &mut silence => {
-                tracing::warn!(node = session.node.name, "nothing heard for too long");
+                tracing::warn!(node = session.node.name, "the agent's heartbeat timed out");
                 return false;
             }
         };
@@ -157,11 +157,11 @@ async fn listen(
             Ok(Some(message)) => message.message,
             Ok(None) => return false,
             Err(status) => {
-                tracing::info!(node = session.node.name, %status, "session broke");
+                tracing::info!(node = session.node.name, %status, "session failed");
                 return false;
             }
         };
-        // An agent of a newer version may say what is not known here.
+        // A newer agent may send unknown message types.
         let Some(message) = message else { continue };
         parts.sessions.heard(session);
         if let Theirs::Goodbye(_) = message {
@@ -178,7 +178,7 @@ async fn receive(parts: &Parts, session: &Session, message: Theirs) {
             if !parts.sessions.heartbeat(session, beat.unix_ms) {
                 return;
             }
-            // Noted as heard by now. If there is no room, the next one tells it.
+            // The heartbeat is already recorded. If the queue is full, the next one is acknowledged instead.
             let heard = CoordinatorMessage {
                 message: Some(Ours::Heard(beat)),
             };
@@ -189,7 +189,7 @@ async fn receive(parts: &Parts, session: &Session, message: Theirs) {
         Theirs::Done(done) => parts.sessions.done(session, done).await,
         Theirs::Features(features) => parts.sessions.features(session, features),
         Theirs::LogReply(reply) => parts.sessions.log_reply(session, *reply),
-        Theirs::Hello(_) => tracing::warn!(node = session.node.name, "a second hello"),
+        Theirs::Hello(_) => tracing::warn!(node = session.node.name, "ignored a second hello"),
         Theirs::Goodbye(_) => {}
     }
 }

@@ -1,4 +1,4 @@
-//! Artifacts, from the side of those who add them.
+//! Uploads, lists and removes artifacts.
 
 use crate::artifacts::{Chunks, Upload};
 use crate::server::Parts;
@@ -50,5 +50,5 @@ pub async fn remove(
 }
 
 fn misplaced() -> Problem {
-    Problem::new("invalid-upload", "an upload is one header and then data")
+    Problem::new("invalid-upload", "an upload must be one header followed by data")
 }

@@ -1,11 +1,11 @@
-//! The audit trail.
+//! Lists the audit log.
 
 use crate::server::Parts;
 use quorate_proto::v1::*;
 
 const DEFAULT_LINES: u32 = 100;
 
-/// Newest first. All that are kept are a few megabytes.
+/// Newest first. The whole log is only a few megabytes.
 pub fn list(parts: &Parts, request: &ListAuditRequest) -> Result<ListAuditResponse, Problem> {
     let limit = match request.limit {
         0 => DEFAULT_LINES,

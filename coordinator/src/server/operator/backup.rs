@@ -1,4 +1,4 @@
-//! A backup on its way to an admin: written as it is sent, so that it is never in memory as a whole.
+//! Streams a backup to an admin while it is written, so that it is never fully in memory.
 
 use crate::backup;
 use crate::server::Parts;
@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Backups at a time: each holds a thread, and the records of its moment.
+/// Each running backup holds a thread and a copy of the records.
 static TURNS: Semaphore = Semaphore::const_new(2);
 /// Chunks written ahead of the network.
 const AHEAD: usize = 2;
@@ -21,11 +21,11 @@ pub type Chunks = ReceiverStream<Result<FileChunk, Status>>;
 
 pub async fn start(parts: &Parts, who: &str) -> Result<Chunks, Problem> {
     let turn = TURNS.try_acquire().map_err(|_| {
-        Problem::new("exhausted-backups", "two backups are being made already")
+        Problem::new("exhausted-backups", "two backups are already running")
             .next("try again when they are done")
     })?;
-    // Part of the backup itself.
-    let audit = Transaction::new().audit(who, "backup", "with the authority's key");
+    // Commit the audit entry first, so that the backup contains it.
+    let audit = Transaction::new().audit(who, "backup", "including the CA key");
     parts.store.commit(audit).await?;
     let copy = parts.store.copy();
     let place = backup::Place::clone(&parts.place);
@@ -35,7 +35,7 @@ pub async fn start(parts: &Parts, who: &str) -> Result<Chunks, Problem> {
         let _turn = turn;
         let to = BufWriter::with_capacity(ARTIFACT_CHUNK_BYTES, Sending(Arc::clone(&sender)));
         if let Err(problem) = backup::write(place, &copy, to) {
-            // A receiver that has gone away needs no reason.
+            // The client may have disconnected.
             let _ = sender.blocking_send(Err(to_status(problem)));
         }
     });

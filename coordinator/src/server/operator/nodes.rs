@@ -1,4 +1,4 @@
-//! Nodes: who enrolled, who is connected, and where each belongs.
+//! Lists and revokes nodes.
 
 use crate::authority::NodeRecord;
 use crate::engine::homes::Home;
@@ -118,7 +118,7 @@ fn info(parts: &Parts, home: Option<&Home>, node: NodeRecord) -> NodeInfo {
     info
 }
 
-/// With the etcd that runs: that of a control plane is in its image, and not installed.
+/// Adds the version of the running etcd, which on a control plane comes from an image rather than a package.
 fn host(report: &NodeReport) -> Option<HostFacts> {
     let mut host = report.host.clone()?;
     let etcd = report.etcd.as_ref().map(|it| it.version.clone());

@@ -1,4 +1,4 @@
-//! A snapshot's file for an admin: the node sends it to us, we send it on.
+//! Relays an etcd snapshot from a node to an admin.
 
 use crate::server::Parts;
 use crate::server::status::to_status;
@@ -20,7 +20,7 @@ pub async fn export(
         let sending = engine.send_snapshot(&who, request, &transfer.id);
         let result = tokio::select! {
             result = sending => result,
-            // The operator left: nobody waits for the node any more.
+            // The operator has disconnected.
             () = sender.closed() => return,
         };
         if let Err(problem) = result {

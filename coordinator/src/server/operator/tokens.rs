@@ -1,4 +1,4 @@
-//! Join tokens.
+//! Creates, lists and revokes join tokens.
 
 use crate::clock;
 use crate::pages;

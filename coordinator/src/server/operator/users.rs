@@ -1,4 +1,4 @@
-//! Users and all certificates.
+//! Revokes users and lists certificates.
 
 use crate::authority::CertificateRecord;
 use crate::engine::{COORDINATOR, in_state, of_coordinator};
@@ -15,7 +15,7 @@ pub async fn revoke(
     Ok(RevokeUserResponse {})
 }
 
-/// Of the clusters' nodes; without a cluster's name of the coordinator too, which comes first.
+/// Lists the certificates on the nodes. If no cluster is named, the coordinator's own certificates come first.
 pub async fn shown_certificates(
     parts: &Parts,
     who: &str,
@@ -33,7 +33,7 @@ pub async fn shown_certificates(
     Ok(shown)
 }
 
-/// Those that end first come first.
+/// Lists the issued certificates by expiry, earliest first.
 pub fn certificates(
     parts: &Parts,
     request: &ListCertificatesRequest,

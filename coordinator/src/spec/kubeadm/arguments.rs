@@ -28,7 +28,7 @@ pub fn check(kind: Kind, document: &Value, driver: Option<&str>, findings: &mut 
     }
 }
 
-/// What is wrong with one argument, and the next step.
+/// Returns the error in one argument, if any, and the next step.
 fn mistake(list: &str, name: &str, value: &str, driver: Option<&str>) -> Option<(String, String)> {
     if name.starts_with('-') || name.contains(['=', ' ']) {
         let bare = name.trim_start_matches('-');
@@ -40,8 +40,7 @@ fn mistake(list: &str, name: &str, value: &str, driver: Option<&str>) -> Option<
     }
     match (list, name) {
         (API_SERVER, "anonymous-auth") if is_false(value) => Some((
-            "cannot be false: the API server's probes, load balancer health checks and joining workers all send anonymous requests, \
-             so the kubelet would restart the API server again and again"
+            "cannot be false: the API server's probes, load balancer health checks and joining workers all send anonymous requests, so the kubelet would keep restarting the API server"
                 .to_owned(),
             ANONYMOUS_PATHS.to_owned(),
         )),

@@ -1,4 +1,4 @@
-//! Brings a document into the form that is merged over quorate's own: v1beta4, without empty values.
+//! Normalizes a document before it is merged over quorate's own: converts it to v1beta4 and drops empty values.
 
 use super::{argument_lists, take};
 use quorate_proto::kubeadm::documents::{KUBEADM, Kind};
@@ -23,7 +23,7 @@ const UNSET_IF_ZERO: [&str; 9] = [
 /// Directories that are compared with fixed paths.
 const DIRECTORIES: [&str; 2] = ["/certificatesDir", "/staticPodPath"];
 
-/// Returns the document and any further ones to which settings of it have moved.
+/// Returns the document, followed by any new documents to which its settings have moved.
 pub fn normalize(mut document: Value) -> Vec<Value> {
     drop_nulls(&mut document);
     for pointer in UNSET_IF_ZERO {
@@ -44,7 +44,7 @@ pub fn normalize(mut document: Value) -> Vec<Value> {
     documents
 }
 
-/// v1beta3 can leave out kube-proxy or CoreDNS only by skipping its phase. Returns the ClusterConfiguration that says the same.
+/// v1beta3 can omit kube-proxy or CoreDNS only by skipping its phase. Returns the equivalent ClusterConfiguration.
 fn disable_skipped_addons(document: &mut Value) -> Option<Value> {
     if document["kind"] != Kind::Init.name() {
         return None;

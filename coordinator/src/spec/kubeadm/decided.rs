@@ -1,7 +1,7 @@
-//! Settings that the cluster file's own fields decide, or that quorate relies on.
+//! kubeadm settings that the cluster file's own fields control, or that quorate relies on.
 //!
 //! A document may repeat such a setting in any spelling. The repetition is removed, so that each node gets its own value and the stored
-//! documents stay valid when the endpoint moves. A contradiction is a mistake.
+//! documents stay valid when the endpoint changes. A conflicting value is an error.
 
 use super::{API_SERVER, CONTROLLERS, ETCD, Findings, KUBELET};
 use super::{argument_lists, dotted, minor, take, text};
@@ -37,10 +37,10 @@ const HEALTH: Source = Fixed("10248", "the agent checks the kubelet on this port
 const PORT: Source = Fixed("10250", "preflight and checks use this port");
 const MANIFESTS: Source = Fixed(
     "/etc/kubernetes/manifests",
-    "the control plane's pods are put there",
+    "the control plane's static pods are written there",
 );
 
-/// Each with its JSON pointer and, in a list of arguments, the argument's name.
+/// Each setting has its kinds, its JSON pointer, its name if it is in a list of arguments, and its source.
 #[rustfmt::skip]
 const SETTINGS: &[(&[Kind], &str, Option<&str>, Source)] = &[
     (&[Kind::Cluster], "/controlPlaneEndpoint", None, Endpoint),
@@ -71,7 +71,7 @@ const SETTINGS: &[(&[Kind], &str, Option<&str>, Source)] = &[
     (&[Kind::KubeProxy], "/clusterCIDR", None, PodSubnet),
 ];
 
-/// Whether the cluster file decides this field, such as `networking.podSubnet` or `apiServer.extraArgs.secure-port`.
+/// Whether the cluster file controls this field, such as `networking.podSubnet` or `apiServer.extraArgs.secure-port`.
 pub fn is_decided(kind: Kind, field: &str) -> bool {
     let mut settings = SETTINGS.iter().filter(|it| it.0.contains(&kind));
     settings.any(|(_, pointer, argument, _)| name(pointer, *argument) == field)
@@ -88,14 +88,14 @@ pub fn networking<'a>(
     Some(value.replace(' ', ""))
 }
 
-/// What the cluster file says.
+/// The values from the cluster file.
 pub struct Decided<'a> {
     pub cluster: &'a ClusterConfig,
     pub nodes: &'a [&'a NodeConfig],
 }
 
 impl Decided<'_> {
-    /// Removes what `document` repeats and reports what it contradicts.
+    /// Removes the settings that `document` repeats and reports those that conflict.
     pub fn apply(&self, kind: Kind, document: &mut Value, findings: &mut Findings) {
         for (_, pointer, argument, source) in SETTINGS.iter().filter(|it| it.0.contains(&kind)) {
             let field = name(pointer, *argument);
@@ -154,7 +154,7 @@ impl Decided<'_> {
             PodSubnet => subnets::are_same(given, &cluster.pod_subnet),
             ServiceSubnet => subnets::are_same(given, &cluster.service_subnet),
             DnsDomain => given.trim_end_matches('.') == cluster.dns_domain,
-            // A file for kubeadm itself is written for one of the nodes.
+            // A standalone kubeadm file is written for one particular node.
             NodeName => nodes.any(|node| node.name.eq_ignore_ascii_case(given)),
             NodeAddress => address::parse_endpoint(given, API_PORT).is_ok_and(|it| {
                 matches!(it.host.as_str(), "0.0.0.0" | "::")
@@ -183,7 +183,7 @@ impl Decided<'_> {
         }
     }
 
-    /// What decides the setting, and the next step after a contradiction.
+    /// Names what controls the setting, and the next step after a conflict.
     fn decider(&self, source: Source) -> (String, String) {
         let cluster = self.cluster;
         let field = |field: &str, value: &str| {
@@ -209,7 +209,7 @@ impl Decided<'_> {
         }
     }
 
-    /// A file for kubeadm itself may have a component listen on the address of one node. Here other nodes get the document too.
+    /// A standalone kubeadm file may bind a component to one node's address, but here other nodes get the same document.
     fn check_listeners(&self, kind: Kind, document: &Value, findings: &mut Findings) {
         let gets_it = |node: &NodeConfig| match kind {
             Kind::Init | Kind::Cluster => node.member,

@@ -1,7 +1,7 @@
 //! Checks the names and types of a document's fields against `schema.txt`.
 //!
-//! kubeadm only warns about an unknown field and ignores it. Here it is a mistake if it resembles a known field or belongs elsewhere, and
-//! a warning otherwise, because a newer Kubernetes may have it.
+//! kubeadm only warns about an unknown field and ignores it. Here it is an error if it resembles a known field or belongs elsewhere, and a
+//! warning otherwise, because a newer Kubernetes may have it.
 
 use super::{Findings, minor, text};
 use quorate_proto::kubeadm::documents::Kind;
@@ -127,7 +127,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Where a field belongs that is indented wrongly or stands in the wrong document.
+    /// Suggests the right location for a field that is indented wrongly or is in the wrong document.
     fn home(&self, path: &str, name: &str) -> Option<String> {
         let found = places(self.kind.name(), name);
         if !found.is_empty() {
@@ -155,7 +155,7 @@ impl Walk<'_> {
         }
     }
 
-    /// A value that resembles no known one passes: Kubernetes adds values too.
+    /// A value that resembles no known one is accepted, because Kubernetes adds new values.
     fn word(&mut self, path: &str, known: &str, word: &str) {
         if known.split('|').any(|it| it == word) {
             return;
@@ -187,7 +187,7 @@ fn closest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a s
     let allowed = if name.len() < LONG { 1 } else { 2 };
     let near = known.filter_map(|known| {
         let other = folded(known);
-        // The distance costs the product of both lengths, and the name is the user's.
+        // The name is user input, and the cost of the distance is the product of both lengths.
         if name.len() > other.len() + allowed {
             return None;
         }
@@ -225,7 +225,7 @@ fn is_scalar_of(of: &str, value: &Value) -> bool {
     }
 }
 
-/// As Go reads it: numbers with units, such as `1h30m`, or `0`.
+/// Go's duration syntax: numbers with units, such as `1h30m`, or `0`.
 fn is_duration(text: &str) -> bool {
     const UNITS: [&str; 8] = ["ns", "us", "µs", "μs", "ms", "s", "m", "h"];
     let text = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -258,7 +258,7 @@ fn described(value: &Value) -> String {
     }
 }
 
-/// The right form, made from the user's own value where that is possible.
+/// An example of the correct form, built from the user's value where possible.
 fn example(of: &str, value: &Value) -> String {
     let of = of.trim_end_matches('!');
     let plain = (!value.is_array() && !value.is_object() && !value.is_null()).then(|| text(value));

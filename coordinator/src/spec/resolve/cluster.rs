@@ -1,4 +1,4 @@
-//! What all nodes of the cluster share.
+//! Resolves the cluster-wide settings: version, networking and certificate names.
 
 use super::documents::Document;
 use super::{Resolver, SpecNode};
@@ -70,7 +70,7 @@ impl Resolver<'_> {
         kubernetes
     }
 
-    /// A wrong subnet or DNS domain that came from a ClusterConfiguration is reported there.
+    /// Points errors in a subnet or DNS domain at the ClusterConfiguration that set the value.
     fn place_networking_problems(&mut self, documents: &[Document]) {
         for problem in self.problems.iter_mut().chain(&mut self.findings.mistakes) {
             let Some(field) = problem.r#where.strip_prefix("cluster file, kubernetes.") else {
@@ -85,7 +85,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// An etcd cluster of its own has neither pods nor services.
+    /// A standalone etcd cluster has no pods or services.
     fn subnets(
         &mut self,
         kubernetes: &Kubernetes,
@@ -108,7 +108,7 @@ impl Resolver<'_> {
         subnets
     }
 
-    /// What preflight would refuse and the file alone shows. As there, `ignorePreflightErrors` can accept it.
+    /// Reports the preflight errors that are evident from the file alone. `ignorePreflightErrors` applies here too.
     fn check_overlaps(&mut self, subnets: &Subnets, nodes: &[SpecNode]) {
         let Subnets { pods, services } = subnets;
         let node_in = |subnet: &str| {
@@ -149,13 +149,13 @@ impl Resolver<'_> {
         ];
         for (field, text) in subnets {
             if let Some(text) = text.as_ref().filter(|text| !is_subnets(text)) {
-                self.wrong(field, format!("{text:?} is no subnet such as 10.244.0.0/16, nor one of each family with a comma between"));
+                self.wrong(field, format!("{text:?} is not a CIDR such as 10.244.0.0/16, or an IPv4 and an IPv6 CIDR separated by a comma"));
             }
         }
         if let Some(domain) = kubernetes.dns_domain.as_ref().filter(|d| !is_dns_name(d)) {
             self.wrong(
                 "kubernetes.dnsDomain",
-                format!("{domain:?} is no DNS name in lower case"),
+                format!("{domain:?} is not a lower-case DNS name"),
             );
         }
         if let Some(image) = &kubernetes.containerd.sandbox_image
@@ -163,14 +163,14 @@ impl Resolver<'_> {
         {
             self.wrong(
                 "kubernetes.containerd.sandboxImage",
-                format!("{image:?} is no image such as registry.k8s.io/pause:3.10"),
+                format!("{image:?} is not an image reference such as registry.k8s.io/pause:3.10"),
             );
         }
         for name in &self.file.ignore_preflight_errors {
             if !is_word(name, b"._-") {
                 self.wrong(
                     "ignorePreflightErrors",
-                    format!("{name:?} is not the name of a check"),
+                    format!("{name:?} is not a valid preflight check name"),
                 );
             }
         }
@@ -181,7 +181,7 @@ impl Resolver<'_> {
             if self.file.distribution == DistributionField::Kubeadm {
                 self.wrong(
                     "version",
-                    "missing: the Kubernetes version, such as v1.33.13",
+                    "the Kubernetes version is required, such as v1.33.13",
                 );
             }
             return String::new();
@@ -195,7 +195,7 @@ impl Resolver<'_> {
             }
             return version;
         }
-        // Rust's own reading of numbers takes a sign too.
+        // `parse` alone would also accept a sign.
         let number = |part: &str| {
             let digits = part.bytes().all(|b| b.is_ascii_digit());
             digits.then(|| part.parse::<u32>().ok()).flatten()
@@ -210,11 +210,11 @@ impl Resolver<'_> {
             [Some(1), Some(minor), Some(_)] if *minor >= 31 => {}
             [Some(1), Some(_), Some(_)] => self.wrong(
                 "version",
-                format!("{version} is older than 1.31, the oldest that is supported"),
+                format!("{version} is not supported: the minimum Kubernetes version is 1.31"),
             ),
             _ => self.wrong(
                 "version",
-                format!("{version:?} is not a version with all three numbers, such as v1.33.13"),
+                format!("{version:?} is not a full version such as v1.33.13"),
             ),
         }
         format!("v{}", version.trim_start_matches('v'))

@@ -1,4 +1,4 @@
-//! The user's documents of kubeadm. What is wrong with them is told here, not by the machines that read them when they join.
+//! Validates the user's kubeadm documents, so that errors are reported at once rather than when a node joins.
 
 use super::{Resolver, SpecNode};
 use crate::spec::file::DistributionField;
@@ -16,7 +16,7 @@ pub(super) struct Document {
     pub kind: Kind,
     pub value: Value,
     as_written: Value,
-    /// The index of its text, and its place in words.
+    /// The index of the text that contains the document.
     text: usize,
     pub place: String,
 }
@@ -84,7 +84,7 @@ impl Resolver<'_> {
         texts
     }
 
-    /// The cluster with the file's own networking fields, where it has them, in place of the documents'.
+    /// The cluster configuration in which the file's own networking fields override the documents'.
     fn own_fields(&self, cluster: &ClusterConfig) -> ClusterConfig {
         let own = &self.file.kubernetes;
         let or = |own: &Option<String>, other: &String| own.as_ref().unwrap_or(other).clone();
@@ -106,7 +106,7 @@ impl Resolver<'_> {
             let place = format!("{}, {}", document.place, problem.r#where);
             problem.at(place)
         };
-        // What an agent would refuse is never tolerated. Names and addresses of nodes are gone by now, so one node stands for all.
+        // Anything that an agent would reject is fatal. Node names and addresses have been removed by now, so checking one node is enough.
         let node = decided.nodes.first();
         let ours = node.map(|node| ours::document(kind, cluster, node));
         for refused in guard::check(kind, &ours.unwrap_or_default(), &document.value) {
@@ -122,7 +122,7 @@ impl Resolver<'_> {
         self.findings.warnings.extend(found.warnings);
     }
 
-    /// Where each text of documents stands, in their order.
+    /// The location of each text of documents, for error messages.
     fn places(&self) -> Vec<String> {
         let kubernetes = &self.file.kubernetes;
         let inline = kubernetes.config.iter();
@@ -147,7 +147,7 @@ impl Resolver<'_> {
         {
             self.wrong(
                 "kubernetes.containerd.systemdCgroup",
-                format!("it is {systemd}, and the kubelet's cgroupDriver is {driver:?}: pods start only where both say the same"),
+                format!("systemdCgroup is {systemd}, but the kubelet's cgroupDriver is {driver:?}: pods start only if both use the same cgroup driver"),
             );
         }
     }

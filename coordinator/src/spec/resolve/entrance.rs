@@ -1,4 +1,4 @@
-//! Where clients come in: the endpoint, and the ports of load balancers.
+//! Resolves the cluster endpoint and validates the load balancer's ports.
 
 use super::{API_PORT, ETCD_CLIENT_PORT, Resolver, STATS_PORT, SpecFrontend, SpecNode};
 use crate::spec::address;
@@ -42,7 +42,7 @@ impl Resolver<'_> {
         if self.file.load_balancer.mode == Mode::Managed && !ports.insert(stats.into()) {
             self.wrong(
                 "loadBalancer.statsPort",
-                format!("port {stats} is the endpoint's"),
+                format!("port {stats} is already used by the endpoint"),
             );
         }
         for frontend in &self.file.load_balancer.frontends {
@@ -50,7 +50,7 @@ impl Resolver<'_> {
             if frontend.port == 0 || !ports.insert(frontend.port.into()) {
                 self.wrong(
                     "loadBalancer.frontends",
-                    format!("port {} of {} is taken or 0", frontend.port, frontend.name),
+                    format!("port {} of frontend {} is 0 or already in use", frontend.port, frontend.name),
                 );
             }
         }
@@ -60,7 +60,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// What else is to run beside this load balancer, and what it would forward to itself.
+    /// Finds ports that conflict with the node's other roles, and frontends that would forward to the load balancer itself.
     fn check_machine(&mut self, node: &NodeConfig, endpoint: &Endpoint, stats: u16) {
         const FRONTENDS: &str = "loadBalancer.frontends";
         let frontends = self.frontends();
@@ -77,35 +77,35 @@ impl Resolver<'_> {
         for (port, purpose) in ports::of(distribution, node.member, node.worker) {
             for (field, _) in listens.iter().filter(|(_, it)| *it == u32::from(port)) {
                 let name = &node.name;
-                self.wrong(field, format!("port {port} is taken on {name}, which is load balancer and more: {purpose}. Choose another port, or another machine"));
+                self.wrong(field, format!("port {port} conflicts with another role of load balancer {name}: {purpose}. Choose another port or another machine"));
             }
         }
         for frontend in frontends.iter().filter(|it| it.leads_to(node)) {
             let port = frontend.backend_port;
             if listens.iter().any(|(_, it)| *it == u32::from(port)) {
                 let (to, name) = (&frontend.name, &node.name);
-                self.wrong(FRONTENDS, format!("{to} leads to port {port} of {name}, where the load balancer itself listens: set a backendPort that is free there"));
+                self.wrong(FRONTENDS, format!("frontend {to} forwards to port {port} on {name}, where the load balancer itself listens: set backendPort to a free port"));
             }
         }
     }
 
-    /// The agent refuses the same, but only once the cluster is half formed.
+    /// The agent makes the same checks, but only when the cluster is already partly bootstrapped.
     fn check_frontend(&mut self, frontend: &file::Frontend) {
         const FIELD: &str = "loadBalancer.frontends";
         self.check_name(FIELD, &frontend.name);
         let name = &frontend.name;
         let twins = self.file.load_balancer.frontends.iter();
         if twins.filter(|twin| twin.name == *name).count() > 1 {
-            self.wrong(FIELD, format!("the name {name} occurs twice"));
+            self.wrong(FIELD, format!("the frontend name {name} is used more than once"));
         }
         if is_reserved(name) || !name.bytes().any(|b| b.is_ascii_lowercase()) {
             self.wrong(
                 FIELD,
-                format!("{name:?} cannot be a front end: it is quorate's own, or holds no letter"),
+                format!("{name:?} is not a valid frontend name: it is reserved by quorate or contains no letter"),
             );
         }
         if frontend.backend_port == Some(0) {
-            self.wrong(FIELD, format!("the backendPort of {name} is 0"));
+            self.wrong(FIELD, format!("the backendPort of {name} must not be 0"));
         }
     }
 

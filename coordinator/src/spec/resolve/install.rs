@@ -1,4 +1,4 @@
-//! What is put on the machines, and into the cluster once it serves.
+//! Resolves the package sources, the containerd settings and the add-ons.
 
 use super::Resolver;
 use quorate_proto::kubeadm::documents::read;
@@ -19,7 +19,7 @@ impl Resolver<'_> {
             .collect()
     }
 
-    /// Otherwise kubectl would be the first to read an add-on, after the first control plane has been formed.
+    /// Otherwise an invalid add-on would fail only in kubectl, after the first control plane is bootstrapped.
     pub(super) fn check_manifest(&mut self, manifest: &Manifest) {
         let name = &manifest.name;
         let is_object = |it: &Value| it["apiVersion"].is_string() && it["kind"].is_string();

@@ -1,4 +1,4 @@
-//! The machines of the file: names, addresses, roles, labels.
+//! Resolves the nodes: names, addresses, roles, labels and taints.
 
 use super::{Resolver, SpecNode};
 use crate::spec::file::{self, DistributionField, Mode, Role};
@@ -17,11 +17,11 @@ impl Resolver<'_> {
             let field = format!("nodes[{at}] ({})", node.name);
             self.check_name(&format!("{field}.name"), &node.name);
             if !names.insert(node.name.clone()) {
-                self.wrong(&field, format!("the name {} occurs twice", node.name));
+                self.wrong(&field, format!("the name {} is used more than once", node.name));
             }
             let address = self.node_address(&field, node);
             if !address.is_empty() && !addresses.insert(address.clone()) {
-                self.wrong(&field, format!("the address {address} occurs twice"));
+                self.wrong(&field, format!("the address {address} is used more than once"));
             }
             let roles = self.roles(&field, node);
             self.check_labels(&field, node);
@@ -55,7 +55,7 @@ impl Resolver<'_> {
             self.wrong(
                 field,
                 format!(
-                    "no address: neither the file nor an enrolled agent names one for {}",
+                    "{} has no address: set one in the file, or enroll its agent first",
                     node.name
                 ),
             );
@@ -67,14 +67,14 @@ impl Resolver<'_> {
             .parse::<IpAddr>()
         {
             Ok(ip) if !is_reachable(ip) => {
-                self.wrong(field, format!("{ip} is not an address that others reach"));
+                self.wrong(field, format!("{ip} is not reachable from other nodes"));
                 String::new()
             }
             Ok(ip) => ip.to_string(),
             Err(_) if is_dns_name(&text) => {
                 let told = (self.known)(&node.name);
                 let told = told.map_or_else(String::new, |it| format!(", now {it}"));
-                self.wrong(field, format!("the address {text:?} is a name, and etcd's members and API servers are known to each other by IP addresses only; leave it out to take the one that the node's agent reports{told}"));
+                self.wrong(field, format!("the address {text:?} is a DNS name, but etcd members and API servers need IP addresses; omit it to use the address that the node's agent reports{told}"));
                 String::new()
             }
             Err(_) => {
@@ -98,7 +98,7 @@ impl Resolver<'_> {
             (member, has(Role::Etcd) && !member)
         };
         if node.roles.is_empty() {
-            self.wrong(field, "no role");
+            self.wrong(field, "the node has no role");
         }
         if foreign {
             let known = if etcd_cluster {
@@ -108,7 +108,7 @@ impl Resolver<'_> {
             };
             self.wrong(
                 field,
-                format!("a role that this distribution has not; it has: {known}"),
+                format!("the node has a role that this distribution does not support; the supported roles are: {known}"),
             );
         }
         (member, has(Role::Worker), has(Role::LoadBalancer))
@@ -134,7 +134,7 @@ impl Resolver<'_> {
                 "NoSchedule" | "PreferNoSchedule" | "NoExecute"
             );
             if !is_label_key(&taint.key) || !is_label_value(&taint.value) || !effect {
-                self.wrong(field, format!("taint {:?} is not valid: key, value and effect (NoSchedule, PreferNoSchedule, NoExecute)", taint.key));
+                self.wrong(field, format!("taint {:?} is not valid: it needs a valid key and value, and the effect NoSchedule, PreferNoSchedule or NoExecute", taint.key));
             }
         }
     }
@@ -156,7 +156,7 @@ impl Resolver<'_> {
             Mode::Managed if balancers == 0 => {
                 self.wrong(
                     "loadBalancer",
-                    "mode managed, but no node has the role load-balancer",
+                    "the mode is managed, but no node has the role load-balancer",
                 );
             }
             Mode::None | Mode::External if balancers > 0 => {
@@ -176,7 +176,7 @@ impl Resolver<'_> {
     }
 }
 
-/// kubeadm takes no other for an API server. One that is local to a link means something on that link only, and for IPv6 not without its
+/// kubeadm accepts only such addresses for an API server. A link-local address is valid on one link only, and in IPv6 also needs an
 /// interface.
 fn is_reachable(ip: IpAddr) -> bool {
     let link_local = match ip {

@@ -1,12 +1,11 @@
-//! A cluster file is written by people and by programs that fill in what others gave them: nothing in it may mean more than it
-//! says, in any of the places where it ends up.
+//! Cluster files may be generated from untrusted input. These tests check that no value can inject syntax anywhere it is used.
 
 use super::*;
 use crate::fuzz;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Names an agent's file, line, argument or terminal would take for something else.
+/// Strings with a special meaning in configuration files, arguments or terminals.
 const HOSTILE: [&str; 22] = [
     "",
     " ",
@@ -32,13 +31,13 @@ const HOSTILE: [&str; 22] = [
     "a\u{202e}b",
 ];
 
-/// As they are shipped.
+/// The packaged example files.
 const EXAMPLES: [&str; 2] = [
     include_str!("../../../../packaging/examples/kubeadm.yaml"),
     include_str!("../../../../packaging/examples/etcd.yaml"),
 ];
 
-/// A file that is right, with everything in it that goes somewhere.
+/// A valid file that sets every field whose value reaches a node.
 fn good() -> Value {
     json!({
         "name": "prod",
@@ -66,11 +65,11 @@ fn good() -> Value {
 
 fn resolved(file: &Value) -> Result<Spec, Vec<Problem>> {
     let attachments = BTreeMap::from([("key.asc".to_owned(), "a key".to_owned())]);
-    // JSON is YAML, with every character written so that it stays what it is.
+    // JSON is valid YAML, and escapes every special character.
     resolve(&file.to_string(), &attachments, &|_| None)
 }
 
-/// Where a hostile text could come in, and the field that the problem has to name.
+/// The JSON pointer of each string, and the field that its error must name.
 const PLACES: [(&str, &str); 17] = [
     ("/name", "name"),
     ("/version", "version"),
@@ -106,7 +105,7 @@ fn hostile_texts_are_refused_by_field() {
     assert_eq!((spec.nodes.len(), spec.frontends.len()), (3, 1));
     for (place, field) in PLACES {
         for text in HOSTILE {
-            // An empty value of a label or a taint is Kubernetes' own.
+            // Kubernetes allows empty label and taint values.
             if text.is_empty()
                 && ["/nodes/2/labels/disk", "/nodes/2/taints/0/value"].contains(&place)
             {
@@ -115,7 +114,7 @@ fn hostile_texts_are_refused_by_field() {
             let Err(problems) = resolved(&with(place, text)) else {
                 panic!("{text:?} was taken at {place}");
             };
-            // A character that no YAML may hold ends the reading before there are fields.
+            // A character that YAML forbids fails the parse before any field is known.
             let named = |problem: &Problem| {
                 problem.r#where.contains(field) || problem.code == "file-syntax"
             };
@@ -211,7 +210,7 @@ fn an_address_that_others_do_not_reach_is_refused() {
     }
 }
 
-/// A node is found by its name nonetheless: by the address that its agent reports.
+/// The error suggests the address that the node's agent reports.
 #[test]
 fn a_name_as_an_address_is_refused_with_the_way_out() {
     let known = |name: &str| (name == "cp1").then(|| "10.0.0.1".to_owned());
@@ -244,7 +243,7 @@ fn files_that_grow_while_they_are_read_are_refused() {
     }
 }
 
-/// What may stand in a line of any file and in any argument.
+/// Whether the text is safe in any configuration line or argument.
 fn is_plain(text: &str) -> bool {
     text.bytes()
         .all(|b| b.is_ascii_graphic() && !b"'\"`$;|&<>(){}?!\\#".contains(&b))
@@ -278,7 +277,7 @@ fn is_safe(spec: &Spec) -> bool {
         .containerd
         .iter()
         .map(|containerd| &containerd.sandbox_image);
-    // None: the machines' own sources.
+    // No lines means the machines' own apt sources.
     let apt = spec
         .apt
         .iter()
@@ -299,7 +298,7 @@ fn is_told(problems: &[Problem]) -> bool {
     !problems.is_empty() && problems.iter().all(told)
 }
 
-/// With nothing beside them but the files that they tell how to get.
+/// The examples need only the attachments that they explain how to get.
 #[test]
 fn the_examples_are_right() {
     let attachments = ["cni.yaml", "Release.key"].map(|name| (name.to_owned(), String::new()));

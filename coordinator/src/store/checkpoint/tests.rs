@@ -1,4 +1,4 @@
-//! What fails beside a checkpoint costs no commit, and what fails in one is made up for.
+//! Tests that failed exports and compactions lose no commit, and that failed checkpoints are retried.
 
 use super::*;
 use crate::store::record::Record;
@@ -23,7 +23,7 @@ fn keeper(folder: &Path) -> Keeper {
     }
 }
 
-/// One commit. No bytes: the keys are removed.
+/// Commits values of this size. Size 0 deletes the keys.
 fn commit(keeper: &mut Keeper, keys: impl IntoIterator<Item = impl ToString>, bytes: usize) {
     let revision = Revision(keeper.revision.0 + 1);
     let value = vec![b'1'; bytes];
@@ -33,7 +33,7 @@ fn commit(keeper: &mut Keeper, keys: impl IntoIterator<Item = impl ToString>, by
     keeper.take(Work::Group(writes.collect(), revision));
 }
 
-/// The keys that the database alone has.
+/// The keys in the database, without replaying the WAL.
 fn saved(mut keeper: Keeper) -> Vec<String> {
     keeper.disk.take().unwrap().close().unwrap();
     let (_, records) = Disk::open(&keeper.places.database()).unwrap();
@@ -79,7 +79,7 @@ fn after_a_compaction_that_failed_the_old_database_goes_on() {
 fn a_checkpoint_that_failed_is_part_of_the_next() {
     let folder = tempfile::tempdir().unwrap();
     let mut keeper = keeper(folder.path());
-    // It is looked into for each sync.
+    // Every sync lists this directory, so removing it makes the checkpoint fail.
     let blobs = keeper.places.database().join("blobs");
     fs::remove_dir(&blobs).unwrap();
     commit(&mut keeper, ["a"], 1);

@@ -1,4 +1,4 @@
-//! What conditions, groups and the audit trail promise; the same for both kinds of store.
+//! Tests of conditions, groups and the audit log, on both the in-memory and the on-disk store.
 
 use super::*;
 

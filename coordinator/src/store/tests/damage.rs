@@ -1,4 +1,4 @@
-//! Bytes that change under the store: the right data, or restored with a notice. Never a panic, never a silent loss.
+//! Tests with corrupted files. The store must return the right data or restore it with a notice, and never panic or lose data silently.
 
 use super::*;
 use std::fs;
@@ -29,7 +29,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Damages one file of a copy in many ways; the data must be whole each time. Returns how often a restore was needed.
+/// Corrupts each database file of a copy at many offsets and checks the data. Returns the number of restores.
 fn harm(
     original: &Path,
     expected: &[(String, u64)],
@@ -77,7 +77,7 @@ fn truncated_files() {
     assert!(restored > 0);
 }
 
-/// The same in each 4 KiB of a larger one. Takes minutes.
+/// Corrupts every 4 KiB of a larger database.
 #[test]
 #[ignore = "takes minutes"]
 fn each_4_kib() {
@@ -108,7 +108,7 @@ fn each_4_kib() {
     println!("{steps} steps: restored after {flipped} flips, {cut} cuts");
 }
 
-/// The state of a store whose process died: the tail alone has its last five commits.
+/// Creates the state of a killed store, whose last five commits are only in the WAL.
 fn killed(folder: &Path) -> Vec<(String, u64)> {
     let live = tempfile::tempdir().unwrap();
     filled(live.path());
@@ -167,7 +167,7 @@ fn half_a_checkpoint_is_completed_or_taken_back() {
     }
 }
 
-/// Its sync failed, and it got to the disk all the same.
+/// The write reached the disk although its sync failed.
 #[test]
 fn a_write_that_failed_gives_way_to_the_one_that_took_its_place() {
     let folder = tempfile::tempdir().unwrap();
@@ -202,7 +202,7 @@ fn the_tail_saves_what_no_export_has() {
     );
     assert!(store.revision() > Revision(1_000_000));
     drop(store);
-    // Until the damaged copy is removed.
+    // The notice stays until the corrupt copy is deleted.
     let store = open(folder.path());
     assert_eq!((all(&store), store.notices().len()), (expected, 1));
 }

@@ -1,4 +1,4 @@
-//! What was acknowledged is there after the store was opened again.
+//! Tests that acknowledged commits survive reopening the store.
 
 use super::*;
 use crate::store::record::Writes;
@@ -77,7 +77,7 @@ fn size(folder: &Path) -> u64 {
     sizes.sum()
 }
 
-/// As orders and the audit trail do it, for years. Each write is a checkpoint.
+/// Orders and audit entries churn like this for years. Each write here is a checkpoint.
 #[test]
 fn records_that_come_change_and_go_take_no_more_room() {
     let folder = tempfile::tempdir().unwrap();
@@ -117,7 +117,7 @@ fn a_database_that_is_mostly_empty_is_compacted_with_the_next_export() {
     open(folder.path()).commit_blocking(many).unwrap();
     let full = size(&folder.path().join("db"));
     let none = Transaction::new().delete_all(Prefix::all(Kind::Order));
-    // It writes one as it closes.
+    // Closing the store writes an export.
     let revision = open(folder.path()).commit_blocking(none).unwrap();
     let left = size(&folder.path().join("db"));
     assert!(left < full / 10, "{left} of {full}");
@@ -126,7 +126,7 @@ fn a_database_that_is_mostly_empty_is_compacted_with_the_next_export() {
     assert!(store.notices().is_empty());
 }
 
-/// Counts the writes that would each end in an fsync, the first of which takes long.
+/// A backend that counts its writes and blocks the first one.
 struct Slow {
     writes: Arc<AtomicUsize>,
     go: std::sync::mpsc::Receiver<()>,
@@ -173,7 +173,7 @@ async fn what_waits_for_one_fsync_shares_the_next() {
     assert_eq!(all(&store).len(), 500);
 }
 
-/// Fails once, as a disk does that comes back.
+/// A backend that fails once.
 struct Failing(bool);
 
 impl Backend for Failing {

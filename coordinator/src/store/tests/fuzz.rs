@@ -1,4 +1,4 @@
-//! Bytes that changed under the store's own files: read as far as they are whole, and never as something else.
+//! Fuzzes the store's files. Intact parts are read, and corrupt data is never accepted.
 
 use super::*;
 use crate::fuzz;
@@ -7,7 +7,7 @@ use crate::store::{export, line, tail};
 use proptest::prelude::*;
 use std::sync::LazyLock;
 
-/// An export, a tail that leads on from it, and a record, as a store has written them.
+/// A real export, the WAL segment that follows it, and a record.
 struct Written {
     export: Vec<u8>,
     tail: Vec<u8>,
@@ -18,7 +18,7 @@ struct Written {
 static WRITTEN: LazyLock<Written> = LazyLock::new(|| {
     let folder = tempfile::tempdir().expect("folder");
     filled(folder.path());
-    // Closing has written an export; the next commit begins a tail.
+    // Closing wrote an export, and the next commit starts a segment.
     let store = open(folder.path());
     for at in 0..3 {
         store
@@ -37,7 +37,7 @@ static WRITTEN: LazyLock<Written> = LazyLock::new(|| {
             .expect("one of them")
     };
     let mut tail = newest(tail::list(&exports).expect("listed"));
-    // Or nearly all damage would strike what was written ahead.
+    // Otherwise nearly all mutations would hit the preallocated zeros.
     tail.retain(|byte| *byte != 0);
     let record = Record {
         revision: Revision(7),
@@ -75,7 +75,7 @@ proptest! {
     ) {
         let folder = folder_with(&export, &tail);
         let newest = export::newest(folder.path()).expect("readable");
-        // An export is all or nothing; what comes behind all of it does no harm.
+        // An export is read completely or not at all. Trailing data is harmless.
         prop_assert!(newest.is_none() || export.starts_with(&WRITTEN.export));
         prop_assert!(newest.is_some() || export != WRITTEN.export);
         let before = newest.unwrap_or_default().revision;

@@ -1,4 +1,4 @@
-//! A process that is killed at any moment has lost nothing that it was told is written.
+//! Tests that a process killed at any moment loses no acknowledged commit.
 
 use super::*;
 use std::io::{BufRead, BufReader};
@@ -8,7 +8,7 @@ use std::time::Duration;
 const FOLDER: &str = "QUORATE_TEST_KILL_FOLDER";
 const ROUNDS: u64 = 6;
 
-/// Not a test of its own: what is killed. Says each number when it is written.
+/// The child process that is killed. It prints each number once it is committed.
 #[test]
 #[ignore = "the other half of a_killed_process_has_lost_nothing"]
 fn writes_until_it_is_killed() {
@@ -46,7 +46,7 @@ fn a_killed_process_has_lost_nothing() {
         let mut lines = BufReader::new(child.stdout.take().unwrap())
             .lines()
             .map(Result::unwrap);
-        // Killed in the middle of writing, each time after another while.
+        // Kill the child while it writes, after a different delay in each round.
         lines
             .by_ref()
             .find(|line| line.starts_with("written"))

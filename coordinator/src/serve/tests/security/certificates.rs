@@ -1,4 +1,4 @@
-//! Certificates that are no longer, or not here, what they seem.
+//! Tests with expired, revoked and misused certificates.
 
 use super::super::bench::*;
 use crate::server::problem;
@@ -10,7 +10,7 @@ use quorate_proto::v1::*;
 use std::time::{Duration, SystemTime};
 use tokio::net::TcpStream;
 
-/// The coordinator's own authority, as nobody but itself has it.
+/// Loads the coordinator's CA with its private key.
 fn authority(bench: &Bench) -> Authority {
     let key = std::fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
     Authority::load(bench.daemon.parts.authority.ca_pem(), &key).unwrap()
@@ -54,7 +54,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
     });
     let refused = refused.await.expect("it expired");
     assert_eq!(problem(&refused).code, "unauthenticated-expired");
-    // And there is no new one.
+    // A new connection fails too.
     let again = dial(bench.daemon.session_address, client_config(&brief).unwrap()).await;
     let call = async {
         OperatorClient::new(again.ok()?)
@@ -69,7 +69,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
 async fn a_node_that_is_not_on_record_is_nobody() {
     let bench = Bench::new().await;
     let day = Duration::from_secs(86_400);
-    // Of the right authority and kind, but never enrolled: as after the record was removed.
+    // The certificate is valid, but the node has no record, as if it had been deleted.
     let stray = TestNode {
         address: bench.daemon.session_address,
         id: "01jd0000000000000000000001".to_owned(),
@@ -127,7 +127,7 @@ async fn an_agent_speaks_for_itself_alone() {
     let (one, two) = (bench.node("n1").await, bench.node("n2").await);
     let mut honest = two.session().await;
     let liar = one.session().await;
-    // Nothing in these messages names a node, so that what they say is about the sender, whatever is written in them.
+    // These messages carry no node identity, so they always apply to the sender.
     let report = NodeReport {
         sequence: 1,
         unix_ms: crate::clock::unix_ms(),
@@ -141,7 +141,7 @@ async fn an_agent_speaks_for_itself_alone() {
     liar.say(FromAgent::Report(Box::new(report))).await;
     until(|| async { bench.listed("n1").await.host.is_some() }).await;
     assert!(bench.listed("n2").await.host.is_none());
-    // A second hello in another name changes nothing.
+    // A second hello with another node's ID is ignored.
     let hello = Hello {
         node_id: two.id.clone(),
         agent_version: "6.6.6".into(),
@@ -207,21 +207,21 @@ async fn older_tls_and_plain_text_are_refused_on_both_ports() {
     }
 }
 
-/// As TLS 1.2 begins: no extension that names a newer version.
+/// A TLS 1.2 ClientHello without the supported_versions extension.
 const CLIENT_HELLO_OF_TLS_1_2: &[u8] = &[
     0x16, 0x03, 0x01, 0x00, 0x2f, 0x01, 0x00, 0x00, 0x2b, 0x03, 0x03, 1, 2, 3, 4, 5, 6, 7, 8, 9,
     10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32,
     0x00, 0x00, 0x04, 0xc0, 0x2b, 0xc0, 0x2f, 0x01, 0x00,
 ];
 
-/// Whether anything but an alert comes back.
+/// Whether the server sends anything other than an alert.
 async fn answers(address: std::net::SocketAddr, bytes: &[u8]) -> bool {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     const ALERT: u8 = 0x15;
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut heard = Vec::new();
-    // The other side closes; what it may say before that is an alert.
+    // The server closes the connection, possibly after an alert.
     let _ = tokio::time::timeout(LIMIT, stream.read_to_end(&mut heard))
         .await
         .expect("it is closed");

@@ -1,4 +1,4 @@
-//! Too much, too slow, or without an end: bounded, and everybody else is served meanwhile.
+//! Tests that oversized, slow and endless requests are limited and do not block other clients.
 
 use super::super::bench::*;
 use quorate_pki::{client_config, pinned_client_config};
@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use tonic::Code;
 use tonic::metadata::MetadataValue;
 
-/// More than one caller needs, and far less than the bounds.
+/// More connections than one client needs, and far fewer than the limits.
 const MANY: usize = 200;
 
 async fn is_served(bench: &Bench) -> bool {
@@ -34,7 +34,7 @@ async fn connections_that_say_nothing_or_almost_nothing_hold_up_nobody() {
         for at in 0..MANY {
             let mut stream = TcpStream::connect(address).await.unwrap();
             if at % 2 == 0 {
-                // The head of a handshake message whose rest never comes.
+                // Send the header of a handshake record, but never its body.
                 stream
                     .write_all(&[0x16, 0x03, 0x01, 0x40, 0x00, 0x01])
                     .await
@@ -47,7 +47,7 @@ async fn connections_that_say_nothing_or_almost_nothing_hold_up_nobody() {
     let token = bench.token("n1").await;
     bench.node("n2").await;
     assert!(!token.secret.is_empty());
-    // Ten seconds for a handshake; a byte now and then does not make it longer.
+    // Trickling bytes does not extend the handshake timeout.
     let mut dripping = slow.swap_remove(0);
     let drip = async {
         loop {
@@ -64,12 +64,12 @@ async fn connections_that_say_nothing_or_almost_nothing_hold_up_nobody() {
         let ended = timeout(LIMIT, stream.read(&mut [0; 16]))
             .await
             .expect("it is closed");
-        // An alert at most, then the end.
+        // The server sends at most an alert before closing.
         assert!(ended.is_err() || ended.is_ok_and(|read| read <= 16));
     }
 }
 
-/// After the handshake nothing, or half of what HTTP/2 begins with: an enrolment's connection lives for half a minute.
+/// An enrollment connection that sends no HTTP/2 preface, or only part of it, is closed after half a minute.
 #[tokio::test]
 async fn an_enrolment_that_never_begins_is_ended() {
     let bench = Bench::new().await;
@@ -88,7 +88,7 @@ async fn an_enrolment_that_never_begins_is_ended() {
             let mut stream = connector.connect(name, stream).await.unwrap();
             stream.write_all(said).await.unwrap();
             stream.flush().await.unwrap();
-            // What it says in between (settings, pings) is read and not answered.
+            // Read the server's settings and pings without answering.
             let end = async {
                 while matches!(stream.read(&mut [0; 1024]).await, Ok(read) if read > 0) {}
             };
@@ -126,7 +126,7 @@ async fn what_is_too_large_is_refused_and_the_connection_goes_on() {
     assert_eq!(
         session.next().await,
         None,
-        "the session ends, and the report is not taken"
+        "the session ends and the report is dropped"
     );
     assert!(bench.listed("n1").await.host.is_none());
 
@@ -167,7 +167,7 @@ async fn streams_without_an_end_leave_room_for_others() {
     let bench = Bench::new().await;
     let node = bench.node("n1").await;
     let other = bench.node("n2").await;
-    // As many calls as a connection may have, each a session that never says hello.
+    // Open the maximum number of streams, each a session that never sends a hello.
     let client = node.client().await.unwrap();
     let mut open = tokio::task::JoinSet::new();
     for _ in 0..64 {
@@ -180,7 +180,7 @@ async fn streams_without_an_end_leave_room_for_others() {
         .say(agent_message::Message::Heartbeat(Heartbeat::default()))
         .await;
     assert!(bench.listed("n2").await.connected);
-    // Who says nothing is shown out.
+    // Silent sessions are closed.
     assert!(open.try_join_next().is_none(), "they were open meanwhile");
     let ended = timeout(Duration::from_secs(15), open.join_all()).await;
     for first in ended.expect("an end") {
@@ -216,7 +216,7 @@ async fn metrics_are_served_past_slow_readers() {
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     for mut stream in slow {
         let mut rest = Vec::new();
-        // Five seconds for the request's lines.
+        // The header timeout is five seconds.
         let _ = timeout(LIMIT, stream.read_to_end(&mut rest))
             .await
             .expect("it is closed");

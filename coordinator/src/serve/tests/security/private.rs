@@ -1,4 +1,4 @@
-//! Files of the coordinator are its own, whatever the umask of whoever starts it.
+//! Tests that the coordinator's files are private under any umask.
 
 use super::super::bench::*;
 use std::fs;
@@ -22,7 +22,7 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The other half of [`nothing_is_readable_by_others_under_any_umask`].
+/// The child process of [`nothing_is_readable_by_others_under_any_umask`].
 #[tokio::test]
 #[ignore = "run by another test, under umask 000"]
 async fn under_umask_000() {
@@ -34,13 +34,13 @@ async fn under_umask_000() {
     assert_eq!(
         mode(&probe.path().join("probe")),
         0o666,
-        "the umask is what this is about"
+        "this test needs umask 000"
     );
     let bench = Bench::new().await;
     bench.node("n1").await;
     bench.user("eve", "viewer").await;
     let bench = bench.restart().await;
-    // Nobody else gets into the state at all...
+    // Other users cannot enter the state directory.
     assert_eq!(mode(&bench.state()), 0o700);
     let context = bench.state().with_file_name("etc").join("context.yaml");
     assert_eq!(mode(&context), 0o600);
@@ -55,7 +55,7 @@ async fn under_umask_000() {
     };
     let checked: Vec<&PathBuf> = found.iter().filter(private).collect();
     assert!(checked.len() >= 6, "{checked:?}");
-    // ... and what is secret in it is private by itself, should the folder be opened one day.
+    // Secret files are also private themselves, in case the directory's mode is changed.
     for path in checked {
         assert_eq!(mode(path) & 0o077, 0, "{} {:o}", path.display(), mode(path));
     }

@@ -1,4 +1,4 @@
-//! Every method of the descriptor, called over the wire by everybody: the table of roles is what holds there.
+//! Calls every method in the descriptor with every role, and compares the outcome with the authorization table.
 
 use super::super::bench::*;
 use crate::server::authorize::rule;
@@ -28,13 +28,13 @@ fn methods() -> Vec<String> {
     methods
 }
 
-/// With an empty message, which every method can read. None: it was let in, whatever came of it.
+/// Calls a method with an empty message, which every method can decode. Returns `None` if the call was authorized.
 async fn refusal(channel: &Channel, path: &str) -> Option<Problem> {
     let mut client = Grpc::new(channel.clone());
     client.ready().await.unwrap();
     let path = PathAndQuery::try_from(path).unwrap();
     let call = client.unary(Request::new(()), path, ProstCodec::<(), ()>::default());
-    // A stream that stays open is as good as an answer.
+    // A stream that stays open was authorized.
     let answer = timeout(LIMIT / 5, call).await.ok()?;
     let problem = problem(&answer.err()?);
     let refused = problem.code.starts_with("denied-role") || problem.code == "denied-method";
@@ -95,7 +95,7 @@ async fn what_is_in_no_table_is_refused_to_everybody() {
         let code = refused.map(|problem| problem.code);
         assert_eq!(code.as_deref(), Some("denied-method"), "{path}");
     }
-    // A question mark ends the path for the table as it does for the services.
+    // The table and the router both ignore the query string.
     assert!(
         refusal(&channel, "/quorate.v1.Operator/ListNodes?x")
             .await

@@ -1,4 +1,4 @@
-//! Secrets that are planted in every flow and looked for everywhere afterwards: they are nowhere.
+//! Passes secrets through every flow, then checks that no file, response or log contains them.
 
 use super::super::bench::*;
 use quorate_pki::KeyRequest;
@@ -35,7 +35,7 @@ impl<'a> MakeWriter<'a> for Log {
     }
 }
 
-/// The longest line of a key: what any part of it in a log would hold.
+/// The longest line of a PEM key, which any leak would contain.
 fn heart(pem: &str) -> String {
     pem.lines()
         .filter(|line| !line.starts_with('-'))
@@ -68,12 +68,12 @@ fn assert_absent(folder: &Path, secrets: &[(&str, String)], seen: &mut usize) {
 #[tokio::test]
 async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let log = Log::default();
-    // All that an operator could switch on to look for a fault of ours.
+    // The most verbose logging that an operator could enable.
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new("debug,quorate=trace,quorate_pki=trace"))
         .with_writer(log.clone())
         .finish();
-    // For this thread, which is where all tasks of this test run.
+    // All tasks of this test run on this thread.
     let guard = tracing::subscriber::set_default(subscriber);
     let bench = Bench::new().await;
     let unused = bench.token("n9").await;
@@ -82,7 +82,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let request = enroll_request(&token, "n1", &key);
     let debugged = format!("{request:?} {token:?} {key:?}");
     let enrolled = bench.enroll(&token, request).await.unwrap();
-    // Replays and guesses are written down, but not what was guessed with.
+    // Replays and guesses are audited, but without the secret.
     let other = KeyRequest::generate().unwrap();
     bench
         .enroll(&token, enroll_request(&token, "n1", &other))
@@ -102,7 +102,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         },
     };
     let session = node.session().await;
-    // A result with secrets that nobody asked for.
+    // An unsolicited result that contains a secret.
     let done = OrderDone {
         result: Some(OrderResult {
             id: "01JD0000000000000000000001".to_owned(),
@@ -160,7 +160,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         ("the first admin's key", heart(&bench.admin.key_pem)),
         ("sealed material", SEALED.to_owned()),
     ];
-    // Closing writes an export of all that there is.
+    // Closing the store writes a full export.
     bench.daemon.parts.store.close().await;
     let mut seen = 0;
     assert_absent(&bench.state(), &secrets, &mut seen);
@@ -171,7 +171,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let ca_key = fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
     for (what, secret) in secrets
         .iter()
-        .chain(&[("the authority's key", heart(&ca_key))])
+        .chain(&[("the CA's key", heart(&ca_key))])
     {
         for (place, text) in [
             ("the log", log.as_slice()),

@@ -1,4 +1,4 @@
-//! All at once: who is let in, who is told to come later, and that nobody else waits for them.
+//! Tests of reconnect storms: which connections are accepted or rejected, and that other clients are not delayed.
 
 use super::super::bench::*;
 use crate::server::gate::{Bound, Limits, OF_A_NODE};
@@ -22,9 +22,9 @@ const ROOM: Bound = Bound {
     each: 50,
 };
 
-/// A listener of its own, whose connections are taken and kept.
+/// A separate listener that accepts connections and keeps them open.
 struct Door {
-    /// Handshakes that have ended on its side too, and hold no place any more.
+    /// The number of handshakes that the server has completed, and whose permits are released.
     inside: watch::Receiver<usize>,
     address: SocketAddr,
     _open: DropGuard,
@@ -56,7 +56,7 @@ fn name() -> ServerName<'static> {
     ServerName::try_from("localhost").unwrap()
 }
 
-/// The first words of a handshake, as they cross the wire.
+/// The bytes of a ClientHello.
 fn hello(config: ClientConfig) -> Vec<u8> {
     let mut client = ClientConnection::new(Arc::new(config), name()).unwrap();
     let mut bytes = Vec::new();
@@ -64,7 +64,7 @@ fn hello(config: ClientConfig) -> Vec<u8> {
     bytes
 }
 
-/// Says hello, hears the answer, and never goes on.
+/// Sends a ClientHello, reads the reply, and then stalls.
 async fn stuck(address: SocketAddr, material: &TlsMaterial) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let hello = hello(client_config(material).unwrap());
@@ -111,7 +111,7 @@ async fn beyond_its_share_an_address_is_turned_away_and_others_are_not() {
     assert_eq!(
         said,
         [21, 3, 3, 0, 2, 2, 80],
-        "told that it is not its fault"
+        "the server sends an internal_error alert"
     );
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
@@ -142,7 +142,7 @@ async fn agents_that_find_no_place_are_told_so_and_operators_have_their_own() {
     assert_eq!(come(door.address, &node.material).await, Err(busy.clone()));
     assert_eq!(come(door.address, &bench.admin).await, Ok(()));
     until(async || *door.inside.borrow() == 2).await;
-    // The other way round as well.
+    // A full operator lane rejects operators in the same way.
     let _held = stuck(door.address, &bench.admin).await;
     assert_eq!(come(door.address, &bench.admin).await, Err(busy));
     held.pop();
@@ -171,7 +171,7 @@ async fn one_agent_cannot_take_all_connections() {
     until(async || *door.inside.borrow() == OF_A_NODE.each + 1).await;
 }
 
-/// What an agent's certificate says is nothing that others could wait behind.
+/// Agents do not offer the operator ALPN protocol, so operators never queue behind them.
 #[tokio::test]
 async fn only_who_is_no_agent_says_so() {
     let bench = Bench::new().await;
@@ -179,7 +179,7 @@ async fn only_who_is_no_agent_says_so() {
     let names = |material| client_config(material).unwrap().alpn_protocols;
     assert_eq!(names(&node.material), [b"h2".to_vec()]);
     assert_eq!(names(&bench.admin), [b"h2".to_vec(), OPERATOR.to_vec()]);
-    // It gives no right: an agent that claims it is an agent still.
+    // The protocol grants no permissions.
     let mut config = client_config(&node.material).unwrap();
     config.alpn_protocols.push(OPERATOR.to_vec());
     let channel = dial(bench.daemon.session_address, config).await.unwrap();
@@ -191,7 +191,7 @@ async fn only_who_is_no_agent_says_so() {
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
 }
 
-/// Three ways to begin and not to go on; all are closed by themselves, and an agent's heartbeats are answered meanwhile.
+/// Handshakes that stall at three different points are all closed, and heartbeats are answered in the meantime.
 #[tokio::test]
 async fn half_open_handshakes_are_closed_in_time() {
     const EACH: usize = 150;
@@ -227,13 +227,13 @@ async fn half_open_handshakes_are_closed_in_time() {
         while let Ok(Some(ended)) = timeout(Duration::from_millis(200), ends.join_next()).await {
             ended.unwrap();
         }
-        // After nine seconds at the latest; a busy machine needs some more to do it.
+        // The timeout is nine seconds; allow more on a busy machine.
         let passed = begun.elapsed();
         assert!(passed < Duration::from_secs(15), "{} open", ends.len());
     }
 }
 
-/// Its queue fills, and what is sent to others goes on as before.
+/// The agent's queue fills up, and messages to other agents are still delivered.
 #[tokio::test]
 async fn an_agent_that_never_reads_costs_its_own_queue() {
     use quorate_proto::v1::coordinator_message::Message;
@@ -267,7 +267,7 @@ async fn an_agent_that_never_reads_costs_its_own_queue() {
         };
         assert_eq!(delivery.order.map(|order| order.id), Some(id));
     }
-    // The queue, and what the two sides' windows and buffers hold of a quarter of a megabyte each.
+    // The queue, plus the 256 KiB messages that fit into both sides' windows and buffers.
     assert!(taken <= 64 + 32, "{taken} were taken");
     assert!(refused >= 300, "{refused} were refused");
     assert!(bench.listed("other").await.connected);

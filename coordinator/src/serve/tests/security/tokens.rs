@@ -1,4 +1,4 @@
-//! Join tokens in the wrong hands, over the real enrolment port.
+//! Tests of misused join tokens, over the real enrollment port.
 
 use super::super::bench::*;
 use crate::server::problem;
@@ -11,7 +11,7 @@ use tokio::sync::Barrier;
 use tonic::Code;
 use zeroize::Zeroizing;
 
-/// Machines that try at once; fewer than the failures at which an address has to wait.
+/// The number of racing machines, which is below the limit of failed enrollments.
 const AT_ONCE: usize = 9;
 
 async fn code(bench: &Bench, token: &JoinToken, name: &str) -> String {
@@ -70,7 +70,7 @@ async fn guessing_is_stopped_and_tells_nothing() {
     }
     assert_eq!(
         answers[0], answers[1],
-        "whether there is such a token is not to be learnt"
+        "the error must not reveal whether the token exists"
     );
     for _ in 2..10 {
         assert_eq!(code(&bench, &wrong_secret, "n1").await, "denied-token");
@@ -80,7 +80,7 @@ async fn guessing_is_stopped_and_tells_nothing() {
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    // Who has a certificate is not held up from the same address.
+    // Clients with a certificate are not rate-limited from the same address.
     let mut admin = bench.operator(&bench.admin).await;
     let audit = admin
         .list_audit(ListAuditRequest { limit: 100 })
@@ -113,7 +113,7 @@ async fn a_token_serves_its_node_and_its_time_only() {
     assert_eq!(code(&bench, &brief, "n3").await, "denied-token-expired");
 }
 
-/// Machines of one name have the same machine id here.
+/// In these tests, machines with the same name have the same machine ID.
 #[tokio::test]
 async fn a_copied_machine_does_not_push_the_node_out() {
     let bench = Bench::new().await;
@@ -123,7 +123,7 @@ async fn a_copied_machine_does_not_push_the_node_out() {
     let open = bench.token("").await;
     assert_eq!(code(&bench, &open, "n1").await, "denied-name-connected");
     assert_eq!(bench.listed("n1").await.id, node.id);
-    // Reinstalled, it comes back with the same token.
+    // After a reinstall, the machine can enroll with the same token.
     let goodbye = agent_message::Message::Goodbye(Goodbye::default());
     session.say(goodbye).await;
     until(|| async { !bench.listed("n1").await.connected }).await;
@@ -138,7 +138,7 @@ async fn an_altered_pin_ends_before_the_token_is_sent() {
     let pin = format!("sha256:{}", "0".repeat(64));
     let config = pinned_client_config(&pin).unwrap();
     assert!(dial(bench.daemon.enroll_address, config).await.is_err());
-    // The coordinator has seen no try, and the token is good for who was meant.
+    // The coordinator saw no attempt, and the token is still valid.
     assert_eq!(code(&bench, &token, "n1").await, "let in");
     let mut admin = bench.operator(&bench.admin).await;
     let audit = admin

@@ -1,4 +1,4 @@
-//! Artifacts that are not what they are said to be, and those who ask for more than their share of them.
+//! Tests of invalid uploads and of download limits.
 
 use super::super::bench::*;
 use crate::server::problem;
@@ -123,7 +123,7 @@ async fn an_upload_that_is_cut_or_changed_leaves_nothing() {
         let refused = add(&bench, header, content).await.unwrap_err();
         assert_eq!(problem(&refused).code, "invalid-content");
     }
-    // One whose sender goes away in the middle.
+    // The sender disconnects during the upload.
     let (sender, parts) = tokio::sync::mpsc::channel(4);
     sender.send(part(Part::Header(header()))).await.unwrap();
     sender
@@ -152,7 +152,7 @@ async fn an_upload_that_is_cut_or_changed_leaves_nothing() {
 #[tokio::test]
 async fn one_node_cannot_take_the_downloads_of_all() {
     let bench = Bench::new().await;
-    // Larger than what a stream may have under way, so that a download that nobody reads stands still.
+    // Larger than the stream window, so that an unread download stalls.
     let content = vec![7; 8 * 1024 * 1024];
     let header = ArtifactRef {
         digest: format!("sha256:{}", hex::encode(Sha256::digest(&content))),
@@ -175,7 +175,7 @@ async fn one_node_cannot_take_the_downloads_of_all() {
     };
     let mut open = Vec::new();
     let refused = loop {
-        // Over several connections, as the bound is the node's.
+        // The limit is per node, so it also applies across connections.
         let mut client = greedy.client().await.unwrap();
         match client.fetch_artifact(request()).await {
             Ok(stream) => open.push((client, stream)),
@@ -197,7 +197,7 @@ async fn one_node_cannot_take_the_downloads_of_all() {
         got += chunk.unwrap().data.len();
     }
     assert_eq!(got, content.len());
-    // What is given up is free again.
+    // Closed downloads release their permits.
     open.clear();
     let again = || async {
         greedy

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 const KUBEADM: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
 const KUBELET: &str = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n";
 
-/// With this text inside the file, and beside it.
+/// The problems of a file with this inline configuration and this attached file.
 fn problems(inline: &str, beside: &str, containerd: serde_json::Value) -> Vec<Problem> {
     let file = json!({
         "name": "prod", "distribution": "kubeadm", "version": "v1.33.13", "endpoint": "lb.example:6443",
@@ -81,7 +81,7 @@ fn both_sides_make_control_groups_the_same_way() {
     }
 }
 
-/// The file of [`problems`] with a `serviceSubnet`, examined.
+/// Examines a file like that of [`problems`], with a `serviceSubnet`.
 fn examined(version: &str, config: &str) -> Result<Examined, Vec<Problem>> {
     let file = json!({
         "name": "prod", "distribution": "kubeadm", "version": version, "endpoint": "lb.example:6443",
@@ -152,7 +152,7 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
         (Cluster, "scheduler: {extraArgs: [{name: port, value: '0'}]}", "scheduler.extraArgs.port", "was removed"),
         (Cluster, "apiServer: {certSANs: ['*.A.example', 'fd00::1', 'a.example:6443']}", "apiServer.certSANs[2]", "without a scheme or a port"),
         (Cluster, "encryptionAlgorithm: RSA2048", "encryptionAlgorithm", "did you mean RSA-2048?"),
-        (Cluster, "networking: {podSubnet: 10.244.0.0}", "networking.podSubnet", "is no subnet"),
+        (Cluster, "networking: {podSubnet: 10.244.0.0}", "networking.podSubnet", "is not a CIDR"),
         (Cluster, "networking: {podSubnet: 10.244.0.0/25}", "networking.podSubnet", "/8 to /24"),
         (Cluster, "networking: {podSubnet: 10.100.0.0/16}", "networking.podSubnet", "overlaps the service subnet"),
     ];
