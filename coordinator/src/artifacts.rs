@@ -15,6 +15,7 @@ pub use describe::describe;
 pub use receive::{Chunks, Upload};
 pub use version::compare as compare_versions;
 
+use crate::files::problem as file_problem;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::io::SeekFrom;
@@ -51,8 +52,7 @@ impl Artifacts {
 
     /// Sorted by name, then digest.
     pub fn list(&self) -> Result<Vec<ArtifactRef>, StoreError> {
-        let found = self.store.scan(&Prefix::all(Kind::Artifact))?;
-        let mut artifacts: Vec<ArtifactRef> = found.into_iter().map(|(_, one)| one).collect();
+        let mut artifacts: Vec<ArtifactRef> = self.store.all(Kind::Artifact)?;
         artifacts.sort_by(|a, b| (&a.name, &a.digest).cmp(&(&b.name, &b.digest)));
         Ok(artifacts)
     }
@@ -115,8 +115,11 @@ impl Artifacts {
 
     fn path(&self, digest: &str) -> Result<PathBuf, Problem> {
         let hex = digest_hex(digest).ok_or_else(|| {
-            Problem::new("invalid-digest", "a digest must be sha256: followed by 64 hex digits")
-                .at(digest.chars().take(80).collect::<String>())
+            Problem::new(
+                "invalid-digest",
+                "a digest must be sha256: followed by 64 hex digits",
+            )
+            .at(digest.chars().take(80).collect::<String>())
         })?;
         Ok(self.folder.join(hex))
     }
@@ -142,13 +145,5 @@ fn prepare(folder: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-fn file_problem(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
-    let code = match error.kind() == std::io::ErrorKind::StorageFull {
-        true => "exhausted-disk",
-        false => "file",
-    };
-    Problem::new(code, format!("cannot {verb} a file: {error}")).at(path.display().to_string())
-}
-
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -18,7 +18,6 @@ pub use files::{Files, server_names};
 pub use limit::source;
 pub use records::{CertificateRecord, NodeRecord, TokenRecord, TokenUse, UserRecord};
 pub use tokens::NewToken;
-pub use users::MAX_USER_VALIDITY;
 
 use crate::clock;
 use crate::store::{Entry, Key, Kind, Prefix, Store, StoreError};
@@ -107,16 +106,11 @@ impl Authority {
     }
 
     pub fn nodes(&self) -> Result<Vec<NodeRecord>, StoreError> {
-        let found = self.store.scan(&Prefix::all(Kind::Node))?;
-        Ok(found.into_iter().map(|(_, node)| node).collect())
+        self.store.all(Kind::Node)
     }
 
     pub fn certificates(&self) -> Result<Vec<CertificateRecord>, StoreError> {
-        let found = self.store.scan(&Prefix::all(Kind::Certificate))?;
-        Ok(found
-            .into_iter()
-            .map(|(_, certificate)| certificate)
-            .collect())
+        self.store.all(Kind::Certificate)
     }
 
     /// The coordinator's CA certificate and serving certificate.
@@ -222,5 +216,11 @@ fn seconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_secs()).unwrap_or(i64::MAX)
 }
 
+/// The error for a valid certificate whose node is revoked or has no record.
+pub(crate) fn not_enrolled() -> Problem {
+    Problem::new("denied-node", "this node is no longer enrolled")
+        .next("enroll it again with a new token")
+}
+
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -10,7 +10,7 @@ pub use file::{Backup, read, write};
 pub use restore::{Forgotten, RestoreReport, Restoring, forget, restore};
 
 use crate::authority::Files;
-use crate::files::{read_text, write_atomic};
+use crate::files::read_text;
 use crate::serve::Config;
 use crate::store::{Copy, Store};
 use quorate_proto::v1::Problem;
@@ -68,12 +68,4 @@ pub fn check(path: &Path) -> Result<Backup, Problem> {
     let opened =
         std::fs::File::open(path).map_err(|error| crate::files::problem("read", path, &error))?;
     read(BufReader::new(opened)).map_err(|problem| problem.at(path.display().to_string()))
-}
-
-/// Writes the backup's CA to the state directory.
-fn put_authority(state: &Path, place: &Place) -> Result<(), Problem> {
-    let files = Files::new(state);
-    crate::files::make_folder(&state.join("ca"), 0o700)?;
-    write_atomic(&files.ca_key(), place.ca_key_pem().as_bytes(), 0o600)?;
-    write_atomic(&files.ca_cert(), place.ca_cert_pem.as_bytes(), 0o644)
 }

@@ -54,3 +54,9 @@ pub fn hostname() -> String {
         .and_then(|name| name.into_string().ok())
         .unwrap_or_default()
 }
+
+/// The space that unprivileged users can still use on the file system of `path`.
+pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
+    let stat = nix::sys::statvfs::statvfs(path)?;
+    Ok(stat.blocks_available().saturating_mul(stat.fragment_size()))
+}

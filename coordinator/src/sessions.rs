@@ -210,7 +210,10 @@ impl Sessions {
         };
         self.with_current(session, |slot| slot.heard.forget(&result.id));
         let Some(share) = session.quota.take(bytes) else {
-            return tracing::debug!(node = node.name, "dropped a result over quota; the agent will resend it");
+            return tracing::debug!(
+                node = node.name,
+                "dropped a result over quota; the agent will resend it"
+            );
         };
         let event = Event::Done {
             node,
@@ -351,14 +354,6 @@ pub fn at_rest() -> Pace {
 
 /// The goodbye reason of a superseded coordinator.
 pub const SUPERSEDED: &str = "there is a newer coordinator";
-
-impl NodeView {
-    /// Whether the node is connected and was heard from recently.
-    pub fn is_alive(&self, now: Instant) -> bool {
-        let silence = now.saturating_duration_since(self.last_heard);
-        self.connected && silence.as_secs() < quorate_proto::limits::LOST_AFTER_SECONDS
-    }
-}
 
 /// The last message of a session.
 pub fn goodbye(reason: &str) -> CoordinatorMessage {

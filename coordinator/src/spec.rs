@@ -7,6 +7,7 @@ pub mod addon_subnets;
 pub mod address;
 pub mod compare;
 pub mod dead_nodes;
+mod duration;
 pub mod file;
 pub mod images;
 mod kubeadm;
@@ -20,3 +21,6 @@ mod subnets;
 mod words;
 
 pub use resolve::{Spec, SpecNode};
+
+/// The path of an invalid field, and the error message.
+type FieldError = (&'static str, String);

@@ -94,9 +94,7 @@ impl Store {
     /// Opens or creates the store and locks its directory. A corrupt database is restored from the newest export, and [`Store::notices`]
     /// reports that.
     pub fn open(folder: &Path) -> Result<Self, StoreError> {
-        let places = Places {
-            folder: folder.to_owned(),
-        };
+        let places = Places::new(folder);
         let opened = recovery::open(&places)?;
         let (durable, records, notices) = Durable::new(places, opened);
         Ok(Store::start(durable, records, notices))
@@ -110,10 +108,7 @@ impl Store {
     /// A store on a simulated disk, which runs in the virtual time of the current runtime.
     pub fn simulated(disk: &Arc<SimulatedDisk>) -> Self {
         let (number, records) = disk.open();
-        let shared = Arc::new(Shared {
-            records: RwLock::new(records),
-            notices: RwLock::default(),
-        });
+        let shared = Shared::new(records, Vec::new());
         let (queue, jobs) = mpsc::channel(QUEUE);
         tokio::spawn(simulated::run(
             Arc::clone(disk),
@@ -129,10 +124,7 @@ impl Store {
     }
 
     fn start(backend: impl Backend, records: Records, notices: Vec<String>) -> Self {
-        let shared = Arc::new(Shared {
-            records: RwLock::new(records),
-            notices: RwLock::new(notices),
-        });
+        let shared = Shared::new(records, notices);
         let (queue, jobs) = mpsc::channel(QUEUE);
         let writer = std::thread::spawn({
             let shared = Arc::clone(&shared);
@@ -183,6 +175,12 @@ impl Store {
             .into_iter()
             .map(|(rest, entry)| (rest, entry.value))
             .collect())
+    }
+
+    /// All records of a kind, in key order.
+    pub fn all<T: DeserializeOwned>(&self, kind: Kind) -> Result<Vec<T>, StoreError> {
+        let found = self.scan(&Prefix::all(kind))?;
+        Ok(found.into_iter().map(|(_, value)| value).collect())
     }
 
     pub fn scan_entries<T: DeserializeOwned>(
@@ -326,6 +324,13 @@ impl Drop for Store {
 }
 
 impl Shared {
+    fn new(records: Records, notices: Vec<String>) -> Arc<Self> {
+        Arc::new(Shared {
+            records: RwLock::new(records),
+            notices: RwLock::new(notices),
+        })
+    }
+
     fn records<T>(&self, look: impl FnOnce(&Records) -> T) -> T {
         look(&self.records.read().unwrap_or_else(PoisonError::into_inner))
     }

@@ -155,26 +155,7 @@ async fn next_epoch(store: &Store) -> Result<u64, StoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authority::Files;
-
-    struct Bench {
-        _folder: tempfile::TempDir,
-        store: Arc<Store>,
-        authority: Arc<Authority>,
-    }
-
-    fn bench() -> Bench {
-        let folder = tempfile::tempdir().unwrap();
-        let files = Files::new(folder.path());
-        files.create_ca(crate::clock::now()).unwrap();
-        let store = Arc::new(Store::in_memory());
-        let authority = Authority::open(folder.path(), Vec::new(), Arc::clone(&store)).unwrap();
-        Bench {
-            authority: Arc::new(authority),
-            _folder: folder,
-            store,
-        }
-    }
+    use crate::authority::tests::{Bench, bench};
 
     impl Bench {
         async fn begin(&self) -> Tenure {

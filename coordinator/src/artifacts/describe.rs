@@ -19,7 +19,11 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
         .file_name()
         .and_then(|name| name.to_str())
         .ok_or_else(|| {
-            Problem::new("invalid-artifact", "the file name is missing or not valid UTF-8").at(show(path))
+            Problem::new(
+                "invalid-artifact",
+                "the file name is missing or not valid UTF-8",
+            )
+            .at(show(path))
         })?;
     let (digest, size, start) = digest(path)?;
     let base = ArtifactRef {
@@ -100,9 +104,7 @@ fn with_kind(artifact: ArtifactRef, kind: ArtifactKind) -> ArtifactRef {
 
 /// Returns the digest, the size, and the first bytes, which identify an ELF binary.
 fn digest(path: &Path) -> Result<(String, u64, Vec<u8>), Problem> {
-    let fail = |error: std::io::Error| {
-        Problem::new("file", format!("cannot read a file: {error}")).at(show(path))
-    };
+    let fail = |error: std::io::Error| crate::files::problem("read", path, &error);
     let mut file = File::open(path).map_err(fail)?;
     let mut hash = Sha256::new();
     let mut block = vec![0; BLOCK];

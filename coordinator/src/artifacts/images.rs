@@ -58,8 +58,8 @@ fn read(archive: impl Read) -> Result<Images, String> {
         }
         let entry = entry.map_err(|error| error.to_string())?;
         let name = entry.path_bytes().into_owned();
-        let docker = name.ends_with(b"manifest.json") && bare(&name, b"manifest.json");
-        let oci = name.ends_with(b"index.json") && bare(&name, b"index.json");
+        let docker = bare(&name, b"manifest.json");
+        let oci = bare(&name, b"index.json");
         // Image configurations are stored among the layers, which are usually larger and are not JSON.
         if !docker && !oci && entry.size() > MAX_INDEX {
             continue;

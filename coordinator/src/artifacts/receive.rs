@@ -1,9 +1,9 @@
 //! Receives an upload into a temporary file, verifies it, and renames it into place.
 
 use super::{Artifacts, INCOMING, MAX_ARTIFACT_BYTES, file_problem};
+use crate::files::free_bytes;
 use crate::store::{Key, Transaction};
 use bytes::Bytes;
-use nix::sys::statvfs::statvfs;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
 use sha2::{Digest, Sha256};
 use std::fs::File;
@@ -85,9 +85,8 @@ impl Artifacts {
     }
 
     fn check_space(&self, size: u64) -> Result<(), Problem> {
-        let stat = statvfs(&self.folder)
-            .map_err(|error| file_problem("stat", &self.folder, &std::io::Error::from(error)))?;
-        let free = stat.blocks_available().saturating_mul(stat.fragment_size());
+        let free =
+            free_bytes(&self.folder).map_err(|error| file_problem("stat", &self.folder, &error))?;
         if free < size.saturating_add(RESERVE) {
             return Err(Problem::new(
                 "exhausted-disk",
@@ -141,9 +140,12 @@ fn stalled() -> Problem {
 }
 
 fn differs(cause: &str) -> Problem {
-    Problem::new("invalid-content", "the uploaded content does not match its header")
-        .because(cause)
-        .next("add the file again; it may have changed during the upload")
+    Problem::new(
+        "invalid-content",
+        "the uploaded content does not match its header",
+    )
+    .because(cause)
+    .next("add the file again; it may have changed during the upload")
 }
 
 fn check(header: &ArtifactRef) -> Result<(), Problem> {

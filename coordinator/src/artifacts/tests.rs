@@ -5,13 +5,17 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 use tokio_stream::StreamExt;
 
-const CONTENT: &[u8] = b"\x7fELF some program";
+pub(crate) const CONTENT: &[u8] = b"\x7fELF some program";
 
-fn header() -> ArtifactRef {
+pub(crate) fn header() -> ArtifactRef {
+    header_of(CONTENT)
+}
+
+pub(crate) fn header_of(content: &[u8]) -> ArtifactRef {
     ArtifactRef {
-        digest: format!("sha256:{}", hex::encode(Sha256::digest(CONTENT))),
+        digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
         name: "etcd".to_owned(),
-        size: CONTENT.len() as u64,
+        size: content.len() as u64,
         kind: ArtifactKind::Binary as i32,
         ..ArtifactRef::default()
     }
@@ -178,11 +182,9 @@ async fn an_archive_that_is_added_again_becomes_the_newest() {
     let artifacts = open(folder.path());
     for (content, expected) in [("b", "b"), ("a", "ba"), ("b", "ab")] {
         let header = ArtifactRef {
-            digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
             name: content.to_owned(),
-            size: 1,
             kind: ArtifactKind::Image as i32,
-            ..ArtifactRef::default()
+            ..header_of(content.as_bytes())
         };
         let content = chunks(&[content.as_bytes()]);
         artifacts.receive("me", header, content).await.unwrap();

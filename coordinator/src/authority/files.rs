@@ -45,19 +45,20 @@ impl Files {
     /// Creates the coordinator's CA. Never replaces an existing one.
     pub fn create_ca(&self, now: SystemTime) -> Result<Ca, Problem> {
         if self.ca_key().exists() || self.ca_cert().exists() {
-            return Err(Problem::new(
-                "exists-authority",
-                "a CA already exists",
-            )
-            .at(self.ca_cert().display().to_string()));
+            return Err(Problem::new("exists-authority", "a CA already exists")
+                .at(self.ca_cert().display().to_string()));
         }
         // The creation time gives each CA a unique, readable name.
         let name = format!("quorate {}", crate::clock::to_unix(now));
         let ca = Ca::create(&name, CA_VALIDITY, now).map_err(problem)?;
-        files::make_folder(&self.state.join("ca"), 0o700)?;
-        files::write_atomic(&self.ca_key(), ca.key_pem().as_bytes(), 0o600)?;
-        files::write_atomic(&self.ca_cert(), ca.cert_pem().as_bytes(), 0o644)?;
+        self.write_ca(ca.cert_pem(), &ca.key_pem())?;
         Ok(ca)
+    }
+
+    pub fn write_ca(&self, cert_pem: &str, key_pem: &str) -> Result<(), Problem> {
+        files::make_folder(&self.state.join("ca"), 0o700)?;
+        files::write_atomic(&self.ca_key(), key_pem.as_bytes(), 0o600)?;
+        files::write_atomic(&self.ca_cert(), cert_pem.as_bytes(), 0o644)
     }
 
     pub fn load_ca(&self) -> Result<Ca, Problem> {

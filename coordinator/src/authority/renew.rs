@@ -17,17 +17,15 @@ impl Authority {
             .store
             .entry::<NodeRecord>(&key)?
             .filter(|entry| entry.value.revoked_unix.is_none())
-            .ok_or_else(|| {
-                Problem::new("denied-node", "this node is no longer enrolled")
-                    .next("enroll it again with a new token")
-            })?;
+            .ok_or_else(super::not_enrolled)?;
         let mut node = entry.value;
         let today = clock::unix() / DAY_SECONDS;
         if std::mem::replace(&mut node.renewal_day, today) != today {
             node.renewals = 0;
         }
         if node.renewals >= RENEWALS_A_DAY {
-            let what = format!("this node has already received {RENEWALS_A_DAY} certificates today");
+            let what =
+                format!("this node has already received {RENEWALS_A_DAY} certificates today");
             return Err(Problem::new("exhausted-renewals", what)
                 .because("its clock is weeks ahead, or its disk is not writable")
                 .next("check both on the node; the agent retries automatically"));

@@ -5,18 +5,19 @@ mod users;
 use super::*;
 use quorate_pki::{KeyRequest, inspect_pem};
 use quorate_proto::token::JoinToken;
+use quorate_proto::v1::CreateUserResponse;
 use quorate_proto::v1::{CreateUserRequest, EnrollRequest};
 use std::net::{IpAddr, Ipv4Addr};
 
 const PEER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-struct Bench {
+pub(crate) struct Bench {
     _folder: tempfile::TempDir,
-    authority: Arc<Authority>,
-    store: Arc<Store>,
+    pub authority: Arc<Authority>,
+    pub store: Arc<Store>,
 }
 
-fn bench() -> Bench {
+pub(crate) fn bench() -> Bench {
     let folder = tempfile::tempdir().unwrap();
     Files::new(folder.path()).create_ca(clock::now()).unwrap();
     let store = Arc::new(Store::in_memory());
@@ -44,6 +45,17 @@ impl Bench {
             .enroll(PEER, request, false)
             .await
             .map_err(|problem| problem.code)
+    }
+
+    /// Enrolls a node with a new token that is valid for any name.
+    async fn node(&self, name: &str, machine: &str, key: &KeyRequest) -> Enrolled {
+        let request = request(&self.token("").await, name, machine, key);
+        self.enroll(&request).await.unwrap()
+    }
+
+    async fn user(&self, name: &str, role: &str) -> Result<CreateUserResponse, Problem> {
+        let request = user(name, role);
+        self.authority.create_user("admin/root", &request).await
     }
 
     fn audit(&self, what: &str) -> usize {

@@ -41,10 +41,11 @@ impl Authority {
         }
         let ttl = ttl.unwrap_or(DEFAULT_TTL);
         if ttl.is_zero() || ttl > MAX_TTL {
-            return Err(
-                Problem::new("invalid-ttl", "a token's TTL must be between 1 second and 7 days")
-                    .next("quorate token create --ttl 1h"),
-            );
+            return Err(Problem::new(
+                "invalid-ttl",
+                "a token's TTL must be between 1 second and 7 days",
+            )
+            .next("quorate token create --ttl 1h"));
         }
         let secret = new_secret()?;
         let now = clock::unix();
@@ -83,8 +84,7 @@ impl Authority {
 
     /// Oldest first.
     pub fn tokens(&self) -> Result<Vec<TokenRecord>, StoreError> {
-        let found = self.store.scan(&Prefix::all(Kind::Token))?;
-        Ok(found.into_iter().map(|(_, token)| token).collect())
+        self.store.all(Kind::Token)
     }
 
     pub async fn revoke_token(&self, who: &str, id: &str) -> Result<(), Problem> {
@@ -96,9 +96,11 @@ impl Authority {
         };
         let mut token = entry.value;
         if token.used.is_some() {
-            return Err(Problem::new("refused-token", "the token has already been used")
-                .at(id)
-                .next("to revoke the node that used it: quorate node revoke"));
+            return Err(
+                Problem::new("refused-token", "the token has already been used")
+                    .at(id)
+                    .next("to revoke the node that used it: quorate node revoke"),
+            );
         }
         token.revoked_unix.get_or_insert(clock::unix());
         let transaction = Transaction::new()

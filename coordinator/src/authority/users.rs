@@ -8,7 +8,7 @@ use quorate_proto::v1::{CreateUserRequest, CreateUserResponse, Problem};
 use std::time::Duration;
 
 const DEFAULT_VALIDITY: Duration = Duration::from_secs(90 * 24 * 3600);
-pub const MAX_USER_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
+const MAX_USER_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Authority {
     /// Issues a certificate for a new or existing user. Changing the role revokes the certificates of the old role.

@@ -1,7 +1,7 @@
 //! Restores a coordinator from a backup. The configuration is written last, so an interrupted restore is recognizable and can be run again.
 
-use super::{Backup, check, put_authority};
-use crate::authority::TokenRecord;
+use super::{Backup, check};
+use crate::authority::{Files, TokenRecord};
 use crate::cli::context::Context;
 use crate::clock;
 use crate::engine::records::{
@@ -167,7 +167,8 @@ async fn put_state(
     config: &Config,
     backup: &Backup,
 ) -> Result<(Renewed, Context, String), Problem> {
-    put_authority(&config.state_dir, &backup.place)?;
+    let place = &backup.place;
+    Files::new(&config.state_dir).write_ca(&place.ca_cert_pem, &place.ca_key_pem())?;
     let folder = config.state_dir.join("store");
     Store::create(&folder, &backup.records)?;
     let store = Store::open(&folder)?;

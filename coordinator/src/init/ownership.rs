@@ -17,7 +17,8 @@ use std::path::Path;
 
 pub(super) fn give(folder: &Path, to: &User) -> Result<(), Problem> {
     // Only root can write to the parent directory, so a link here is safe to follow.
-    let opened = File::open(folder).map_err(|error| problem("change the owner of", folder, &error))?;
+    let opened =
+        File::open(folder).map_err(|error| problem("change the owner of", folder, &error))?;
     give_opened(opened, folder, to)
 }
 

@@ -79,6 +79,9 @@ mod tests {
         let why = health.look().await.unwrap_err();
         assert!(why.contains("the store is closed"), "{why}");
         shutdown.cancel();
-        assert_eq!(health.look().await.unwrap_err(), "the coordinator is stopping");
+        assert_eq!(
+            health.look().await.unwrap_err(),
+            "the coordinator is stopping"
+        );
     }
 }

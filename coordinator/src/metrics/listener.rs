@@ -85,7 +85,10 @@ async fn connection(stream: TcpStream, served: Arc<Served>) -> Result<(), hyper:
 /// Ignores the request body.
 async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
-        let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n");
+        let mut refused = plain(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "only GET and HEAD are allowed\n",
+        );
         let allowed = http::HeaderValue::from_static("GET, HEAD");
         refused.headers_mut().insert(ALLOW, allowed);
         return refused;

@@ -79,8 +79,11 @@ impl Config {
             port => port.checked_add(ENROLL_OFFSET),
         };
         let port = port.ok_or_else(|| {
-            Problem::new("invalid-config", "the port of `listen` is too high to derive the enrollment port from it")
-                .next("set enroll_listen")
+            Problem::new(
+                "invalid-config",
+                "the port of `listen` is too high to derive the enrollment port from it",
+            )
+            .next("set enroll_listen")
         })?;
         Ok(SocketAddr::new(self.listen.ip(), port))
     }

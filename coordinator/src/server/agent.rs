@@ -6,6 +6,7 @@ mod session;
 use super::Parts;
 use super::connection::{Caller, Peer};
 use super::status::to_status;
+use crate::authority::not_enrolled;
 use crate::sessions::{Node, Outbox};
 use fetch::Fetches;
 use quorate_proto::v1::agent_server::Agent;
@@ -45,10 +46,7 @@ impl AgentService {
             .parts
             .authority
             .node(&caller.identity.id)?
-            .ok_or_else(|| {
-                Problem::new("denied-node", "this node is no longer enrolled")
-                    .next("enroll it again with a new token")
-            })?;
+            .ok_or_else(not_enrolled)?;
         let node = Node {
             id: node.id,
             name: node.name,
@@ -61,7 +59,12 @@ impl AgentService {
 pub fn caller<T>(request: &Request<T>) -> Result<(Arc<Caller>, SocketAddr), Problem> {
     let peer = request.extensions().get::<Peer>();
     let caller = peer.and_then(|peer| Some((peer.caller.clone()?, peer.address)));
-    caller.ok_or_else(|| Problem::new("unauthenticated-certificate", "the call has no client certificate"))
+    caller.ok_or_else(|| {
+        Problem::new(
+            "unauthenticated-certificate",
+            "the call has no client certificate",
+        )
+    })
 }
 
 #[tonic::async_trait]
@@ -115,7 +118,8 @@ impl Agent for AgentService {
             Some(Part::Data(_)) | None => None,
         };
         let to = to.ok_or_else(|| {
-            let problem = Problem::new("missing-transfer", "no client is waiting for this snapshot");
+            let problem =
+                Problem::new("missing-transfer", "no client is waiting for this snapshot");
             to_status(problem.because("the client that requested it has disconnected"))
         })?;
         while let Some(part) = parts.message().await? {
@@ -123,7 +127,10 @@ impl Agent for AgentService {
                 continue;
             };
             if to.send(Ok(FileChunk { data })).await.is_err() {
-                let problem = Problem::new("missing-transfer", "the client that requested the snapshot has disconnected");
+                let problem = Problem::new(
+                    "missing-transfer",
+                    "the client that requested the snapshot has disconnected",
+                );
                 return Err(to_status(problem));
             }
         }

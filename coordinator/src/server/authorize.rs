@@ -180,11 +180,12 @@ impl Authorize {
         let who = caller.map_or("a caller without a certificate".to_owned(), |caller| {
             caller.identity.to_string()
         });
-        Err(
-            Problem::new("denied-role", format!("{who} is not allowed to call this method"))
-                .at(path.rsplit('/').next().unwrap_or_default())
-                .next("use the context of a user with the required role"),
+        Err(Problem::new(
+            "denied-role",
+            format!("{who} is not allowed to call this method"),
         )
+        .at(path.rsplit('/').next().unwrap_or_default())
+        .next("use the context of a user with the required role"))
     }
 }
 
@@ -241,13 +242,14 @@ where
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use prost::Message;
     use prost_types::FileDescriptorSet;
     use std::collections::BTreeSet;
 
-    fn described() -> BTreeSet<String> {
+    /// The paths of all methods in the protobuf descriptor.
+    pub(crate) fn described() -> BTreeSet<String> {
         let set = FileDescriptorSet::decode(quorate_proto::DESCRIPTOR).unwrap();
         let mut methods = BTreeSet::new();
         for file in &set.file {
@@ -262,6 +264,7 @@ mod tests {
                 }
             }
         }
+        assert!(methods.len() > 20, "the descriptor lists the services");
         methods
     }
 

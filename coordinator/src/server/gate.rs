@@ -21,53 +21,36 @@ pub struct Bound {
     pub each: usize,
 }
 
+impl Bound {
+    /// `each` is the limit per source or node.
+    pub const fn new(total: usize, each: usize) -> Self {
+        Bound { total, each }
+    }
+}
+
 impl Limits {
     /// All agents may share one address and reconnect at once. A half-open handshake takes about 10 KiB, so the total stays below 100 MiB.
     /// The queue holds as many handshakes as two slow CPUs finish, at a millisecond each, before agents time out; one address may use half
     /// of it. Connections are limited by file descriptors.
     pub const MUTUAL: Limits = Limits {
-        silent: Bound {
-            total: 4096,
-            each: 2048,
-        },
-        waiting: Bound {
-            total: 8192,
-            each: 4096,
-        },
-        operators: Bound {
-            total: 256,
-            each: 64,
-        },
-        connections: Bound {
-            total: 25_000,
-            each: 25_000,
-        },
+        silent: Bound::new(4096, 2048),
+        waiting: Bound::new(8192, 4096),
+        operators: Bound::new(256, 64),
+        connections: Bound::new(25_000, 25_000),
     };
     /// These connections are unauthenticated, and last at most half a minute.
     pub const ENROLLMENT: Limits = Limits {
-        silent: Bound {
-            total: 1024,
-            each: 256,
-        },
-        waiting: Bound {
-            total: 1024,
-            each: 256,
-        },
+        silent: Bound::new(1024, 256),
+        waiting: Bound::new(1024, 256),
         // Operators do not use this listener.
-        operators: Bound { total: 0, each: 0 },
-        connections: Bound {
-            total: 2048,
-            each: 512,
-        },
+        operators: Bound::new(0, 0),
+        connections: Bound::new(2048, 512),
     };
 }
 
 /// The limit on one agent's connections. It needs one for its session and one per download or transfer, and connections from before a crash
 /// linger for half a minute.
-pub const OF_A_NODE: Bound = Bound {
-    total: usize::MAX,
-    each: 32,
-};
+pub const OF_A_NODE: Bound = Bound::new(usize::MAX, 32);
 
 /// What a limit is counted by: a source address or a node ID.
 pub trait Who: Clone + Eq + Hash {}
@@ -141,7 +124,7 @@ mod tests {
 
     #[test]
     fn bounded_in_all_and_by_address() {
-        let gate = Gate::new(Bound { total: 3, each: 2 });
+        let gate = Gate::new(Bound::new(3, 2));
         let address = |last: u32| IpAddr::V4(last.into());
         let first = gate.enter(address(1)).unwrap();
         let _second = gate.enter(address(1)).unwrap();

@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
-use tokio_rustls::server::{StartHandshake, TlsStream};
+use tokio_rustls::server::StartHandshake;
 use tokio_util::sync::CancellationToken;
 
 /// A client sends its ClientHello immediately. One or two lost packets delay it by a second.
@@ -180,7 +180,9 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
         let handshake = lane.turns.run(handshake);
         let shaken = timeout_at(greeted.begun + HANDSHAKE_TIMEOUT, handshake).await;
         drop(greeted.waiting);
-        let connection = connection(said(shaken, address)?, address, greeted.pass, &self.nodes)?;
+        let stream = said(shaken, address)?;
+        let connection = Connection::new(stream, address, greeted.pass, &self.nodes)
+.inspect_err(|problem| tracing::info!(%address, %problem, "closed a connection after its handshake")).ok()?;
         // Fails when the server has stopped.
         self.ready.send(connection).await.ok()
     }
@@ -216,19 +218,4 @@ fn turn_away(stream: TcpStream, address: SocketAddr) {
     METERS.refused("busy");
     let _ = stream.into_std().and_then(|mut it| it.write(&BUSY));
     tracing::debug!(%address, "rejected a connection: too many connections or handshakes");
-}
-
-fn connection(
-    stream: TlsStream<TcpStream>,
-    address: SocketAddr,
-    pass: Pass<IpAddr>,
-    nodes: &Gate<String>,
-) -> Option<Connection> {
-    match Connection::new(stream, address, pass, nodes) {
-        Ok(connection) => Some(connection),
-        Err(problem) => {
-            tracing::info!(%address, %problem, "closed a connection after its handshake");
-            None
-        }
-    }
 }

@@ -43,8 +43,52 @@ fn answer<T>(result: Result<T, Problem>) -> Answer<T> {
     result.map(Response::new).map_err(to_status)
 }
 
+/// Implements methods that call the engine's method of the same name. `async_trait` does not see into macros, so this spells out
+/// the signature that it would generate.
+macro_rules! forward_to_engine {
+    ($($method:ident($request:ty) -> $response:ty;)*) => {$(
+        fn $method<'s, 'f>(&'s self, request: Request<$request>) -> Pin<Box<dyn Future<Output = Answer<$response>> + Send + 'f>>
+        where
+            's: 'f,
+        {
+            Box::pin(async move {
+                let (who, request) = open(request)?;
+                answer(self.parts.engine.$method(&who, request).await)
+            })
+        }
+    )*};
+}
+
 #[tonic::async_trait]
 impl Operator for OperatorService {
+    forward_to_engine! {
+        plan(PlanRequest) -> PlanResponse;
+        apply(ApplyRequest) -> ApplyResponse;
+        list_operations(ListOperationsRequest) -> ListOperationsResponse;
+        cancel_operation(CancelOperationRequest) -> CancelOperationResponse;
+        status(StatusRequest) -> StatusResponse;
+        check(CheckRequest) -> CheckResponse;
+        sign_user(SignUserRequest) -> SignUserResponse;
+        create_snapshot(CreateSnapshotRequest) -> CreateSnapshotResponse;
+        list_snapshots(ListSnapshotsRequest) -> ListSnapshotsResponse;
+        show_endpoint(ShowEndpointRequest) -> ShowEndpointResponse;
+        plan_rotation(RotateEndpointRequest) -> PlanRotationResponse;
+        rotate_endpoint(RotateEndpointRequest) -> ApplyResponse;
+        roll_back_endpoint(RollBackEndpointRequest) -> ApplyResponse;
+        drop_endpoint(DropEndpointRequest) -> ApplyResponse;
+        repair_endpoint(RepairEndpointRequest) -> ApplyResponse;
+        renew_cluster_certificates(RenewClusterCertificatesRequest) -> ApplyResponse;
+        set_names(SetNamesRequest) -> ApplyResponse;
+        plan_removal(RemovalRequest) -> PlanRemovalResponse;
+        remove_node(RemovalRequest) -> ApplyResponse;
+        plan_power(PowerRequest) -> PlanPowerResponse;
+        set_power(PowerRequest) -> ApplyResponse;
+        plan_drill(DrillRequest) -> PlanDrillResponse;
+        run_drill(DrillRequest) -> ApplyResponse;
+        plan_recovery(RecoveryRequest) -> PlanRecoveryResponse;
+        recover(RecoveryRequest) -> ApplyResponse;
+    }
+
     type WatchOperationStream = Pin<Box<dyn Stream<Item = Result<OperationEvent, Status>> + Send>>;
 
     async fn create_token(
@@ -79,24 +123,6 @@ impl Operator for OperatorService {
         answer(to_the_end(async move { nodes::revoke(&parts, &who, &request).await }).await)
     }
 
-    async fn plan(&self, request: Request<PlanRequest>) -> Answer<PlanResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan(&who, request).await)
-    }
-
-    async fn apply(&self, request: Request<ApplyRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.apply(&who, request).await)
-    }
-
-    async fn list_operations(
-        &self,
-        request: Request<ListOperationsRequest>,
-    ) -> Answer<ListOperationsResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.list_operations(&who, request).await)
-    }
-
     async fn watch_operation(
         &self,
         request: Request<WatchOperationRequest>,
@@ -125,19 +151,6 @@ impl Operator for OperatorService {
         answer(self.logs.read(&self.parts, caller, request).await)
     }
 
-    async fn cancel_operation(
-        &self,
-        request: Request<CancelOperationRequest>,
-    ) -> Answer<CancelOperationResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.cancel_operation(&who, request).await)
-    }
-
-    async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.status(&who, request).await)
-    }
-
     type WatchStatusStream = Pin<Box<dyn Stream<Item = Result<StatusEvent, Status>> + Send>>;
 
     async fn watch_status(
@@ -150,16 +163,6 @@ impl Operator for OperatorService {
         Ok(Response::new(Box::pin(
             events.map(|event| event.map_err(to_status)),
         )))
-    }
-
-    async fn check(&self, request: Request<CheckRequest>) -> Answer<CheckResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.check(&who, request).await)
-    }
-
-    async fn sign_user(&self, request: Request<SignUserRequest>) -> Answer<SignUserResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.sign_user(&who, request).await)
     }
 
     async fn add_artifact(
@@ -210,22 +213,6 @@ impl Operator for OperatorService {
         answer(audit::list(&self.parts, &request))
     }
 
-    async fn create_snapshot(
-        &self,
-        request: Request<CreateSnapshotRequest>,
-    ) -> Answer<CreateSnapshotResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.create_snapshot(&who, request).await)
-    }
-
-    async fn list_snapshots(
-        &self,
-        request: Request<ListSnapshotsRequest>,
-    ) -> Answer<ListSnapshotsResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.list_snapshots(&who, request).await)
-    }
-
     type ExportSnapshotStream = snapshots::Chunks;
 
     async fn export_snapshot(
@@ -243,117 +230,11 @@ impl Operator for OperatorService {
         answer(backup::start(&self.parts, &who).await)
     }
 
-    async fn show_endpoint(
-        &self,
-        request: Request<ShowEndpointRequest>,
-    ) -> Answer<ShowEndpointResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.show_endpoint(&who, request).await)
-    }
-
-    async fn plan_rotation(
-        &self,
-        request: Request<RotateEndpointRequest>,
-    ) -> Answer<PlanRotationResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_rotation(&who, request).await)
-    }
-
-    async fn rotate_endpoint(
-        &self,
-        request: Request<RotateEndpointRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.rotate_endpoint(&who, request).await)
-    }
-
-    async fn roll_back_endpoint(
-        &self,
-        request: Request<RollBackEndpointRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.roll_back_endpoint(&who, request).await)
-    }
-
-    async fn drop_endpoint(&self, request: Request<DropEndpointRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.drop_endpoint(&who, request).await)
-    }
-
-    async fn repair_endpoint(
-        &self,
-        request: Request<RepairEndpointRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.repair_endpoint(&who, request).await)
-    }
-
     async fn show_certificates(
         &self,
         request: Request<ShowCertificatesRequest>,
     ) -> Answer<ShowCertificatesResponse> {
         let (who, request) = open(request)?;
         answer(users::shown_certificates(&self.parts, &who, request).await)
-    }
-
-    async fn renew_cluster_certificates(
-        &self,
-        request: Request<RenewClusterCertificatesRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(
-            self.parts
-                .engine
-                .renew_cluster_certificates(&who, request)
-                .await,
-        )
-    }
-
-    async fn set_names(&self, request: Request<SetNamesRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.set_names(&who, request).await)
-    }
-
-    async fn plan_removal(&self, request: Request<RemovalRequest>) -> Answer<PlanRemovalResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_removal(&who, request).await)
-    }
-
-    async fn remove_node(&self, request: Request<RemovalRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.remove_node(&who, request).await)
-    }
-
-    async fn plan_power(&self, request: Request<PowerRequest>) -> Answer<PlanPowerResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_power(&who, request).await)
-    }
-
-    async fn set_power(&self, request: Request<PowerRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.set_power(&who, request).await)
-    }
-
-    async fn plan_drill(&self, request: Request<DrillRequest>) -> Answer<PlanDrillResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_drill(&who, request).await)
-    }
-
-    async fn run_drill(&self, request: Request<DrillRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.run_drill(&who, request).await)
-    }
-
-    async fn plan_recovery(
-        &self,
-        request: Request<RecoveryRequest>,
-    ) -> Answer<PlanRecoveryResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_recovery(&who, request).await)
-    }
-
-    async fn recover(&self, request: Request<RecoveryRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.recover(&who, request).await)
     }
 }

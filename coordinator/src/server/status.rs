@@ -100,6 +100,7 @@ fn without_details(status: &Status) -> Problem {
     }
 }
 
+/// Returns the problem code, message and next step for a TLS alert.
 fn known_alert(cause: &str) -> Option<(&'static str, &'static str, &'static str)> {
     let known = [
         (

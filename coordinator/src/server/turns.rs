@@ -52,14 +52,16 @@ mod tests {
     use super::*;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
     use tokio::task::{JoinSet, yield_now};
+    use tokio::time::timeout;
 
     /// Simulates CPU-bound steps, and yields between them.
     async fn steps(count: usize, now: &AtomicUsize, most: &AtomicUsize) {
         for _ in 0..count {
             let inside = now.fetch_add(1, Ordering::SeqCst) + 1;
             most.fetch_max(inside, Ordering::SeqCst);
-            std::thread::sleep(std::time::Duration::from_micros(200));
+            std::thread::sleep(Duration::from_micros(200));
             now.fetch_sub(1, Ordering::SeqCst);
             yield_now().await;
         }
@@ -79,13 +81,14 @@ mod tests {
         assert!(most.load(Ordering::SeqCst) <= 2);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_waits_for_the_other_side_holds_up_nobody() {
         let turns = Arc::new(Turns::new(1));
         let stuck = turns.clone();
         let stuck = tokio::spawn(async move { stuck.run(std::future::pending::<()>()).await });
         for _ in 0..3 {
-            turns.run(yield_now()).await;
+            let step = timeout(Duration::from_secs(5), turns.run(yield_now())).await;
+            step.expect("a pending future must not hold a permit");
         }
         stuck.abort();
     }

@@ -137,9 +137,9 @@ mod tests {
         }
     }
 
-    fn changed(change: impl FnOnce(&mut NodeReport) -> Option<()>) -> NodeReport {
+    fn changed(change: impl FnOnce(&mut NodeReport)) -> NodeReport {
         let mut changed = report();
-        change(&mut changed).expect("the field is there");
+        change(&mut changed);
         changed
     }
 
@@ -147,13 +147,24 @@ mod tests {
     fn what_grows_by_itself_is_no_news() {
         let later = changed(|it| {
             (it.sequence, it.unix_ms) = (2, 9);
-            it.host.as_mut()?.uptime_seconds = 7;
-            let etcd = it.etcd.as_mut()?;
+            it.host.as_mut().unwrap().uptime_seconds = 7;
+            let etcd = it.etcd.as_mut().unwrap();
             (etcd.raft_index, etcd.applied_index) = (9, 8);
             (etcd.revision, etcd.db_size, etcd.db_size_in_use) = (7, 6, 5);
-            it.load_balancer.as_mut()?.frontends.first_mut()?.total = 4;
-            it.endpoint.as_mut()?.objects.as_mut()?.age_ms = 15_000;
-            Some(())
+            it.load_balancer
+                .as_mut()
+                .unwrap()
+                .frontends
+                .first_mut()
+                .unwrap()
+                .total = 4;
+            it.endpoint
+                .as_mut()
+                .unwrap()
+                .objects
+                .as_mut()
+                .unwrap()
+                .age_ms = 15_000;
         });
         assert!(is_same(&report(), &later));
     }
@@ -162,29 +173,19 @@ mod tests {
     fn what_is_decided_from_is_news() {
         let tokens = vec!["abcdef".to_owned()];
         for other in [
+            changed(|it| it.marks.as_mut().unwrap().install = "x".to_owned()),
+            changed(|it| it.kube = Some(KubeView::default())),
+            changed(|it| it.etcd.as_mut().unwrap().leader = 8),
+            changed(|it| it.etcd = None),
+            changed(|it| it.load_balancer.as_mut().unwrap().running = true),
             changed(|it| {
-                it.marks.as_mut()?.install = "x".to_owned();
-                Some(())
-            }),
-            changed(|it| {
-                it.kube = Some(KubeView::default());
-                Some(())
-            }),
-            changed(|it| {
-                it.etcd.as_mut()?.leader = 8;
-                Some(())
-            }),
-            changed(|it| {
-                it.etcd = None;
-                Some(())
-            }),
-            changed(|it| {
-                it.load_balancer.as_mut()?.running = true;
-                Some(())
-            }),
-            changed(|it| {
-                it.endpoint.as_mut()?.objects.as_mut()?.join_tokens = tokens;
-                Some(())
+                it.endpoint
+                    .as_mut()
+                    .unwrap()
+                    .objects
+                    .as_mut()
+                    .unwrap()
+                    .join_tokens = tokens
             }),
         ] {
             assert!(!is_same(&report(), &other), "{other:?}");

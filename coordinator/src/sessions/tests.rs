@@ -231,7 +231,10 @@ async fn a_report_without_news_wakes_nobody_at_rest() {
 async fn only_who_may_have_to_stop_its_pods_is_answered() {
     let (sessions, _events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
-    assert!(sessions.heartbeat(&session, 0), "an earlier session may have enabled isolation");
+    assert!(
+        sessions.heartbeat(&session, 0),
+        "an earlier session may have enabled isolation"
+    );
     let duty = Some(Isolation::default());
     // In the last case the node has left its cluster, and may not know that isolation is disabled.
     for (isolation, answered) in [(None, false), (duty, true), (None, true)] {

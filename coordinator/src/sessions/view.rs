@@ -34,6 +34,12 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    /// Whether the node is connected and was heard from recently.
+    pub fn is_alive(&self, now: Instant) -> bool {
+        let silence = now.saturating_duration_since(self.last_heard);
+        self.connected && silence.as_secs() < quorate_proto::limits::LOST_AFTER_SECONDS
+    }
+
     pub(super) fn connected(node: &Node, session: u64, hello: &Hello, peer: SocketAddr) -> Self {
         NodeView {
             id: node.id.clone(),

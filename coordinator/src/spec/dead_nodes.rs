@@ -1,7 +1,8 @@
 //! The `deadNodes` section: what to do about nodes that stay unreachable.
 
+use super::FieldError;
+use super::duration::seconds_in;
 use super::file::{ClusterFile, DeadPolicy, DistributionField, Role};
-use super::snapshots::seconds;
 use quorate_planner::dead::{AFTER_FENCED_MS, DeadNodes, Policy};
 use std::ops::RangeInclusive;
 
@@ -12,7 +13,7 @@ const AFTER: RangeInclusive<u32> = 15..=3_600;
 /// A slow boot or a file system check must not get a machine purged.
 const PURGE_AFTER: RangeInclusive<u32> = 300..=30 * 24 * 3_600;
 
-pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> {
+pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
     let wish = &file.dead_nodes;
     let mut resolved = DeadNodes {
         policy: match wish.policy {
@@ -35,19 +36,18 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> 
         return Err(("deadNodes.policy", wrong.to_owned()));
     }
     if let Some(text) = wish.after.as_deref() {
-        let after = seconds(text).filter(|it| (least_after..=*AFTER.end()).contains(it));
-        let wrong = || {
-            format!(
-                "from {least_after}s to 1h, such as {least_after}s or 2m"
-            )
-        };
-        let after = after.ok_or_else(|| ("deadNodes.after", wrong()))?;
+        let expected = format!("from {least_after}s to 1h, such as {least_after}s or 2m");
+        let after = seconds_in(
+            "deadNodes.after",
+            text,
+            least_after..=*AFTER.end(),
+            &expected,
+        )?;
         resolved.after_ms = u64::from(after) * 1_000;
     }
     if let Some(text) = wish.purge_after.as_deref() {
-        let after = seconds(text).filter(|it| PURGE_AFTER.contains(it));
-        let wrong = || format!("from 5m to 30d, such as 1h");
-        let after = after.ok_or_else(|| ("deadNodes.purgeAfter", wrong()))?;
+        let expected = "from 5m to 30d, such as 1h";
+        let after = seconds_in("deadNodes.purgeAfter", text, PURGE_AFTER, expected)?;
         resolved.purge_after_ms = u64::from(after) * 1_000;
     }
     let has = |role: Role| {
@@ -77,7 +77,7 @@ fn least(
     wish: Option<u32>,
     present: usize,
     what: &str,
-) -> Result<Option<usize>, (&'static str, String)> {
+) -> Result<Option<usize>, FieldError> {
     let Some(wish) = wish.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) else {
         return Ok(None);
     };

@@ -1,7 +1,8 @@
 //! The `orphans` section: when something that belongs to no node in the file is cleaned up.
 
+use super::FieldError;
+use super::duration::seconds_in;
 use super::file;
-use super::snapshots::seconds;
 use quorate_planner::orphans::AFTER_MS;
 use std::ops::RangeInclusive;
 
@@ -9,13 +10,11 @@ use std::ops::RangeInclusive;
 const AFTER: RangeInclusive<u32> = 10..=24 * 3_600;
 
 /// Returns the delay in milliseconds.
-pub fn resolve(wish: &file::Orphans) -> Result<u64, (&'static str, String)> {
+pub fn resolve(wish: &file::Orphans) -> Result<u64, FieldError> {
     let Some(text) = wish.after.as_deref() else {
         return Ok(AFTER_MS);
     };
-    let after = seconds(text).filter(|after| AFTER.contains(after));
-    let wrong = || format!("from 10s to 1d, such as 5m");
-    let after = after.ok_or_else(|| ("orphans.after", wrong()))?;
+    let after = seconds_in("orphans.after", text, AFTER, "from 10s to 1d, such as 5m")?;
     Ok(u64::from(after) * 1_000)
 }
 

@@ -1,6 +1,7 @@
 //! `loadBalancer.proveWithin`: how often an external load balancer is probed until it must route to the cluster.
 
-use super::snapshots::seconds;
+use super::FieldError;
+use super::duration::seconds_in;
 use quorate_planner::facts::MAX_PROBES;
 use std::ops::RangeInclusive;
 
@@ -10,13 +11,12 @@ const PAUSE_SECONDS: u32 = 10;
 const WITHIN: RangeInclusive<u32> = PAUSE_SECONDS..=MAX_PROBES * PAUSE_SECONDS;
 
 /// Returns the number of probes.
-pub fn resolve(within: Option<&str>) -> Result<u32, (&'static str, String)> {
+pub fn resolve(within: Option<&str>) -> Result<u32, FieldError> {
     let Some(text) = within else {
         return Ok(MAX_PROBES);
     };
-    let within = seconds(text).filter(|it| WITHIN.contains(it));
-    let wrong = || format!("from 10s to 2m, such as 30s");
-    let within = within.ok_or_else(|| ("loadBalancer.proveWithin", wrong()))?;
+    let expected = "from 10s to 2m, such as 30s";
+    let within = seconds_in("loadBalancer.proveWithin", text, WITHIN, expected)?;
     Ok(within / PAUSE_SECONDS)
 }
 

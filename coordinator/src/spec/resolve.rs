@@ -8,6 +8,7 @@ mod nodes;
 #[cfg(test)]
 mod tests;
 
+use super::FieldError;
 use super::addon_subnets;
 use super::address;
 use super::dead_nodes;
@@ -222,6 +223,7 @@ impl Resolver<'_> {
             let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet);
             self.findings.warnings.extend(differing);
         }
+        let prove_within = self.file.load_balancer.prove_within.as_deref();
         Spec {
             cluster,
             mode: self.file.load_balancer.mode,
@@ -233,62 +235,26 @@ impl Resolver<'_> {
             containerd: kubeadm.then(|| self.containerd()),
             apt: self.apt(),
             hold: self.file.install.hold.unwrap_or(true),
-            snapshots: self.snapshots(),
-            storage: self.storage(),
-            dead_nodes: self.dead_nodes(),
-            probes: self.probes(),
-            orphans_after_ms: self.orphans_after_ms(),
+            snapshots: self.or_report(snapshots::resolve(&self.file.snapshots)),
+            storage: self.or_report(storage::resolve(&self.file.storage, kubeadm)),
+            dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
+            probes: self.or_report(proof::resolve(prove_within)),
+            orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),
         }
     }
 
-    fn probes(&mut self) -> u32 {
-        match proof::resolve(self.file.load_balancer.prove_within.as_deref()) {
-            Ok(tries) => tries,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                proof::most()
-            }
-        }
+    /// Records an error and continues with a placeholder, so that later errors are found too.
+    fn or_report<T: Default>(&mut self, result: Result<T, FieldError>) -> T {
+        result.unwrap_or_else(|(field, what)| {
+            self.wrong(field, what);
+            T::default()
+        })
     }
 
-    fn orphans_after_ms(&mut self) -> u64 {
-        match orphans::resolve(&self.file.orphans) {
-            Ok(after_ms) => after_ms,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                orphans::default_after_ms()
-            }
-        }
-    }
-
-    fn dead_nodes(&mut self) -> DeadNodes {
-        match dead_nodes::resolve(self.file) {
-            Ok(policy) => policy,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                DeadNodes::default()
-            }
-        }
-    }
-
-    fn storage(&mut self) -> Option<Storage> {
-        let kubeadm = self.file.distribution == DistributionField::Kubeadm;
-        match storage::resolve(&self.file.storage, kubeadm) {
-            Ok(storage) => storage,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                None
-            }
-        }
-    }
-
-    fn snapshots(&mut self) -> Snapshots {
-        match snapshots::resolve(&self.file.snapshots) {
-            Ok(found) => found,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                Snapshots::default()
-            }
+    fn distribution(&self) -> Distribution {
+        match self.file.distribution {
+            DistributionField::Kubeadm => Distribution::Kubeadm,
+            DistributionField::Etcd => Distribution::Etcd,
         }
     }
 
@@ -310,7 +276,10 @@ impl Resolver<'_> {
         match self.attachments.get(path) {
             Some(text) => text.clone(),
             None => {
-                self.wrong(field, format!("the file {path} was not sent with the cluster file"));
+                self.wrong(
+                    field,
+                    format!("the file {path} was not sent with the cluster file"),
+                );
                 String::new()
             }
         }

@@ -1,12 +1,11 @@
 //! The `snapshots` section: how often etcd snapshots are taken, and how many are kept.
 
+use super::FieldError;
+use super::duration::{DAY, HOUR, MINUTE, seconds_in};
 use super::file;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
-const MINUTE: u32 = 60;
-const HOUR: u32 = 60 * MINUTE;
-const DAY: u32 = 24 * HOUR;
 /// More frequent snapshots cost the members more than they can save. Rarer ones give no protection.
 const EVERY: RangeInclusive<u32> = 10 * MINUTE..=30 * DAY;
 /// Each snapshot can be as large as the database, up to 8 GiB.
@@ -30,17 +29,14 @@ impl Default for Snapshots {
     }
 }
 
-pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, (&'static str, String)> {
+pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, FieldError> {
     let mut snapshots = Snapshots::default();
     match wish.every.as_deref() {
         None => {}
         Some("never") => snapshots.every_seconds = None,
         Some(text) => {
-            let every = seconds(text).filter(|every| EVERY.contains(every));
-            let wrong = || {
-                format!("from 10m to 30d (such as 30m, 6h or 1d) or `never`")
-            };
-            snapshots.every_seconds = Some(every.ok_or_else(|| ("snapshots.every", wrong()))?);
+            let expected = "from 10m to 30d (such as 30m, 6h or 1d) or `never`";
+            snapshots.every_seconds = Some(seconds_in("snapshots.every", text, EVERY, expected)?);
         }
     }
     if let Some(keep) = wish.keep {
@@ -51,24 +47,6 @@ pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, (&'static str, Strin
         snapshots.keep = keep;
     }
     Ok(snapshots)
-}
-
-/// Parses one whole number with a unit.
-pub(super) fn seconds(text: &str) -> Option<u32> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let unit = match unit {
-        "s" => 1,
-        "m" => MINUTE,
-        "h" => HOUR,
-        "d" => DAY,
-        _ => return None,
-    };
-    let plain = number.bytes().all(|byte| byte.is_ascii_digit());
-    number
-        .parse::<u32>()
-        .ok()
-        .filter(|_| plain)?
-        .checked_mul(unit)
 }
 
 #[cfg(test)]

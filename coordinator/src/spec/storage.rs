@@ -1,7 +1,8 @@
 //! The `storage` section: a check of replicated storage that must pass before a node is taken down.
 
+use super::FieldError;
+use super::duration::seconds_in;
 use super::file;
-use super::snapshots::seconds;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
@@ -25,21 +26,13 @@ pub enum Check {
     RookCeph(String),
 }
 
-pub fn resolve(
-    wish: &file::Storage,
-    kubeadm: bool,
-) -> Result<Option<Storage>, (&'static str, String)> {
+pub fn resolve(wish: &file::Storage, kubeadm: bool) -> Result<Option<Storage>, FieldError> {
     let Some(wish) = &wish.check else {
         return Ok(None);
     };
     let seconds = match wish.timeout.as_deref() {
         None => DEFAULT_SECONDS,
-        Some(text) => seconds(text)
-            .filter(|it| SECONDS.contains(it))
-            .ok_or_else(|| {
-                let wrong = format!("from 1s to 5m");
-                ("storage.check.timeout", wrong)
-            })?,
+        Some(text) => seconds_in("storage.check.timeout", text, SECONDS, "from 1s to 5m")?,
     };
     let check = match (&wish.command, &wish.rook_ceph) {
         (Some(words), None) => Check::Command(command(words)?),
@@ -56,10 +49,12 @@ pub fn resolve(
     Ok(Some(Storage { check, seconds }))
 }
 
-fn command(words: &[String]) -> Result<Vec<String>, (&'static str, String)> {
+fn command(words: &[String]) -> Result<Vec<String>, FieldError> {
     let wrong = |what: String| Err(("storage.check.command", what));
     let Some(program) = words.first() else {
-        return wrong("the command is empty: list the program and each argument as separate items".to_owned());
+        return wrong(
+            "the command is empty: list the program and each argument as separate items".to_owned(),
+        );
     };
     if !program.starts_with('/') {
         return wrong(format!("the program {program:?} is not an absolute path"));
@@ -75,7 +70,7 @@ fn command(words: &[String]) -> Result<Vec<String>, (&'static str, String)> {
     Ok(words.to_vec())
 }
 
-fn namespace(name: &str) -> Result<String, (&'static str, String)> {
+fn namespace(name: &str) -> Result<String, FieldError> {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let ends = !name.starts_with('-') && !name.ends_with('-');
     if (1..=63).contains(&name.len()) && name.bytes().all(plain) && ends {

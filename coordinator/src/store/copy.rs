@@ -28,9 +28,7 @@ impl Store {
 
     /// Atomically creates a store in a directory that does not exist yet.
     pub fn create(folder: &Path, copy: &Copy) -> Result<(), StoreError> {
-        let places = Places {
-            folder: folder.to_owned(),
-        };
+        let places = Places::new(folder);
         recovery::create(&places, copy.records.clone())
     }
 }
@@ -59,10 +57,7 @@ impl Copy {
         self.records.map.iter().map(|(key, record)| {
             let text = line::of(|out| Written::write(out, key, Some(record)));
             let text = text.and_then(|it| String::from_utf8(it).map_err(std::io::Error::other));
-            text.map_err(|error| StoreError::Encode {
-                key: key.to_string(),
-                reason: error.to_string(),
-            })
+            text.map_err(|error| StoreError::encode(key, error))
         })
     }
 

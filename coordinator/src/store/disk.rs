@@ -8,9 +8,9 @@
 
 use super::StoreError;
 use super::record::{Record, Records, Revision, Writes};
+use crate::files::free_bytes;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -231,8 +231,7 @@ impl Disk {
 
 /// Called before each commit.
 pub(crate) fn check_space(folder: &Path) -> Result<(), StoreError> {
-    let stat = statvfs(folder).map_err(|errno| StoreError::io("stat", folder, &errno.into()))?;
-    let free = stat.blocks_available().saturating_mul(stat.fragment_size());
+    let free = free_bytes(folder).map_err(|error| StoreError::io("stat", folder, &error))?;
     if free < MIN_FREE {
         return Err(StoreError::NoSpace(folder.to_owned()));
     }
@@ -251,10 +250,7 @@ impl Summary {
     }
 
     fn record(&self, revision: Revision) -> Result<Record, StoreError> {
-        let value = serde_json::to_vec(self).map_err(|error| StoreError::Encode {
-            key: SUMMARY.to_owned(),
-            reason: error.to_string(),
-        })?;
+        let value = serde_json::to_vec(self).map_err(|error| StoreError::encode(SUMMARY, error))?;
         Ok(Record { revision, value })
     }
 }

@@ -40,6 +40,13 @@ impl StoreError {
         }
     }
 
+    pub(crate) fn encode(key: impl ToString, error: impl ToString) -> Self {
+        StoreError::Encode {
+            key: key.to_string(),
+            reason: error.to_string(),
+        }
+    }
+
     pub fn is_conflict(&self) -> bool {
         matches!(self, StoreError::Conflict(_))
     }
@@ -58,9 +65,9 @@ impl From<StoreError> for Problem {
             StoreError::NoSpace(path) => problem
                 .at(path.display().to_string())
                 .next("free up disk space; the coordinator resumes automatically"),
-            StoreError::Corrupt(_) | StoreError::Decode { .. } => {
-                problem.next("restart the coordinator: it restores its newest export and reports the result")
-            }
+            StoreError::Corrupt(_) | StoreError::Decode { .. } => problem.next(
+                "restart the coordinator: it restores its newest export and reports the result",
+            ),
             StoreError::Io { .. } | StoreError::Encode { .. } | StoreError::Closed => problem,
         }
     }

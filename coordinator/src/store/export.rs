@@ -28,10 +28,7 @@ struct Header {
 /// Writes an export durably, then deletes obsolete exports and WAL segments.
 pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> {
     let fail = |error: std::io::Error| StoreError::io("write an export in", folder, &error);
-    let encode = |error: serde_json::Error| StoreError::Encode {
-        key: PREFIX.to_owned(),
-        reason: error.to_string(),
-    };
+    let encode = |error: serde_json::Error| StoreError::encode(PREFIX, error);
     let temporary = tempfile::NamedTempFile::with_prefix_in(UNFINISHED, folder).map_err(fail)?;
     let mut out = BufWriter::new(temporary.as_file());
     let header = Header {

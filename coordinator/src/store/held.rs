@@ -94,9 +94,15 @@ mod tests {
         store.commit(put("x", 3)).await.unwrap();
         let seen = held.look(&store).unwrap();
         assert_eq!(*seen["x"], 3);
-        assert!(Arc::ptr_eq(&kept, &seen["y"]), "an unchanged record was decoded again");
+        assert!(
+            Arc::ptr_eq(&kept, &seen["y"]),
+            "an unchanged record was decoded again"
+        );
         let again = held.look(&store).unwrap();
-        assert!(Arc::ptr_eq(&seen, &again), "an unchanged store was scanned again");
+        assert!(
+            Arc::ptr_eq(&seen, &again),
+            "an unchanged store was scanned again"
+        );
         let gone = Transaction::new().delete(Key::finding("a", "x"));
         store.commit(gone).await.unwrap();
         assert_eq!(values(&mut held), [("y".to_owned(), 2)]);

@@ -30,6 +30,11 @@ pub(crate) struct Places {
 }
 
 impl Places {
+    pub fn new(folder: &Path) -> Self {
+        let folder = folder.to_owned();
+        Places { folder }
+    }
+
     pub fn database(&self) -> PathBuf {
         self.folder.join("db")
     }
@@ -183,9 +188,7 @@ fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(
 /// Creates a store with these records in a directory that does not exist yet.
 pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreError> {
     let parent = places.folder.parent().unwrap_or(Path::new("/"));
-    let making = Places {
-        folder: places.folder.with_extension("new"),
-    };
+    let making = Places::new(&places.folder.with_extension("new"));
     if making.folder.exists() {
         fs::remove_dir_all(&making.folder)
             .map_err(|error| StoreError::io("remove", &making.folder, &error))?;

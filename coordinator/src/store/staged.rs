@@ -47,10 +47,8 @@ impl<'a> Staged<'a> {
         }
         for line in &transaction.audit {
             let key = Key::audit(self.audit.next);
-            let value = serde_json::to_vec(line).map_err(|error| StoreError::Encode {
-                key: key.to_string(),
-                reason: error.to_string(),
-            })?;
+            let value =
+                serde_json::to_vec(line).map_err(|error| StoreError::encode(&key, error))?;
             self.put(&key, Record { revision, value });
             self.audit.next += 1;
         }

@@ -47,10 +47,7 @@ impl Transaction {
                 .push(Change::Put(key, bytes.as_slice().to_vec())),
             // The commit reports the error, so that calls can be chained.
             Err(error) => {
-                self.broken.get_or_insert(StoreError::Encode {
-                    key: key.to_string(),
-                    reason: error.to_string(),
-                });
+                self.broken.get_or_insert(StoreError::encode(&key, error));
             }
         }
         self

@@ -91,11 +91,7 @@ async fn guessing_ends_after_ten_tries() {
 async fn a_machine_that_comes_back_replaces_itself() {
     let bench = bench();
     let key = KeyRequest::generate().unwrap();
-    let first = bench
-        .enroll(&request(&bench.token("").await, "n1", "m1", &key))
-        .await
-        .unwrap()
-        .response;
+    let first = bench.node("n1", "m1", &key).await.response;
     let taken = bench
         .enroll(&request(&bench.token("").await, "n1", "m2", &key))
         .await;
@@ -106,10 +102,7 @@ async fn a_machine_that_comes_back_replaces_itself() {
         .serial
         .clone();
     assert!(!bench.authority.is_denied(&old, &serial));
-    let second = bench
-        .enroll(&request(&bench.token("").await, "n1", "m1", &key))
-        .await
-        .unwrap();
+    let second = bench.node("n1", "m1", &key).await;
     assert_eq!(second.replaced.unwrap().id, first.node_id);
     assert_ne!(second.response.node_id, first.node_id);
     assert!(bench.authority.is_denied(&old, &serial));
@@ -135,11 +128,7 @@ async fn a_machine_that_comes_back_replaces_itself() {
 async fn a_revoked_node_stays_out_until_it_enrols_anew() {
     let bench = bench();
     let key = KeyRequest::generate().unwrap();
-    let node = bench
-        .enroll(&request(&bench.token("").await, "n1", "m1", &key))
-        .await
-        .unwrap()
-        .response;
+    let node = bench.node("n1", "m1", &key).await.response;
     let renewed = bench
         .authority
         .renew(&node.node_id, &key.csr_pem)

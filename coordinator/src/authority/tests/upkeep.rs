@@ -6,14 +6,8 @@ use super::*;
 async fn what_is_over_is_forgotten() {
     let bench = bench();
     let key = KeyRequest::generate().unwrap();
-    bench
-        .enroll(&request(&bench.token("").await, "n1", "m1", &key))
-        .await
-        .unwrap();
-    bench
-        .enroll(&request(&bench.token("").await, "n2", "m2", &key))
-        .await
-        .unwrap();
+    bench.node("n1", "m1", &key).await;
+    bench.node("n2", "m2", &key).await;
     bench
         .authority
         .revoke_node("admin/root", "n1")

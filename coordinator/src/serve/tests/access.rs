@@ -21,10 +21,7 @@ async fn roles_are_kept_apart_on_the_wire() {
     let node = bench.node("n1").await;
 
     let mut client = bench.operator(&viewer).await;
-    client
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap();
+    list_nodes(&mut client).await.unwrap();
     let refused = client
         .create_token(CreateTokenRequest::default())
         .await
@@ -49,10 +46,7 @@ async fn roles_are_kept_apart_on_the_wire() {
     assert_eq!(refused.code(), Code::PermissionDenied);
 
     let mut client = bench.operator(&node.material).await;
-    let refused = client
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap_err();
+    let refused = list_nodes(&mut client).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     let mut admin_as_agent = TestNode {
         material: bench.admin.clone(),
@@ -68,22 +62,16 @@ async fn roles_are_kept_apart_on_the_wire() {
     assert_eq!(refused.code(), Code::PermissionDenied);
 }
 
-async fn is_let_in(bench: &Bench, config: rustls::ClientConfig) -> bool {
-    match dial(bench.daemon.session_address, config).await {
-        Ok(channel) => OperatorClient::new(channel)
-            .list_nodes(ListNodesRequest::default())
-            .await
-            .is_ok(),
-        Err(_) => false,
-    }
-}
-
 #[tokio::test]
 async fn only_certificates_of_this_authority_with_an_identity_count() {
     let bench = Bench::new().await;
     let ca_pem = bench.daemon.parts.authority.ca_pem().to_owned();
-    assert!(is_let_in(&bench, client_config(&bench.admin).unwrap()).await);
-    assert!(!is_let_in(&bench, anonymous_client_config(&ca_pem).unwrap()).await);
+    assert!(bench.accepts(client_config(&bench.admin).unwrap()).await);
+    assert!(
+        !bench
+            .accepts(anonymous_client_config(&ca_pem).unwrap())
+            .await
+    );
 
     let now = SystemTime::now();
     let own_key = std::fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
@@ -126,7 +114,7 @@ async fn only_certificates_of_this_authority_with_an_identity_count() {
             ca_bundle_pem: ca_pem.clone(),
         };
         assert_eq!(
-            is_let_in(&bench, client_config(&material).unwrap()).await,
+            bench.accepts(client_config(&material).unwrap()).await,
             expected,
             "case {at}"
         );
@@ -138,7 +126,7 @@ async fn a_revoked_user_is_out_at_once_and_for_good() {
     let bench = Bench::new().await;
     let eve = bench.user("eve", "viewer").await;
     let mut open = bench.operator(&eve).await;
-    open.list_nodes(ListNodesRequest::default()).await.unwrap();
+    list_nodes(&mut open).await.unwrap();
     let mut admin = bench.operator(&bench.admin).await;
     admin
         .revoke_user(RevokeUserRequest {
@@ -146,18 +134,15 @@ async fn a_revoked_user_is_out_at_once_and_for_good() {
         })
         .await
         .unwrap();
-    let refused = open
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap_err();
+    let refused = list_nodes(&mut open).await.unwrap_err();
     assert_eq!(
         (refused.code(), problem(&refused).code.as_str()),
         (Code::Unauthenticated, "unauthenticated-revoked")
     );
-    assert!(!is_let_in(&bench, client_config(&eve).unwrap()).await);
+    assert!(!bench.accepts(client_config(&eve).unwrap()).await);
     let bench = bench.restart().await;
-    assert!(!is_let_in(&bench, client_config(&eve).unwrap()).await);
-    assert!(is_let_in(&bench, client_config(&bench.admin).unwrap()).await);
+    assert!(!bench.accepts(client_config(&eve).unwrap()).await);
+    assert!(bench.accepts(client_config(&bench.admin).unwrap()).await);
 }
 
 #[tokio::test]
@@ -180,17 +165,8 @@ async fn a_refused_enrolment_says_why_and_is_audited() {
     large.csr_pem = "x".repeat(20_000);
     let refused = bench.enroll(&token, large).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange);
-    let mut admin = bench.operator(&bench.admin).await;
-    let audit = admin
-        .list_audit(ListAuditRequest { limit: 10 })
-        .await
-        .unwrap()
-        .into_inner();
-    let newest: Vec<_> = audit
-        .entries
-        .iter()
-        .map(|entry| entry.what.as_str())
-        .collect();
+    let audit = bench.audit().await;
+    let newest: Vec<_> = audit.iter().map(|entry| entry.what.as_str()).collect();
     assert_eq!(
         newest,
         ["enroll-refused", "enroll", "create-token", "create-user"]
@@ -204,20 +180,7 @@ async fn a_silent_connection_holds_up_nobody_and_is_closed() {
     let mut silent = TcpStream::connect(bench.daemon.session_address)
         .await
         .unwrap();
-    bench.listed_none().await;
+    assert!(bench.nodes().await.is_empty());
     let closed = tokio::time::timeout(Duration::from_secs(12), silent.read(&mut [0; 16])).await;
     assert!(matches!(closed, Ok(Ok(0) | Err(_))), "still open");
-}
-
-impl Bench {
-    async fn listed_none(&self) {
-        let mut admin = self.operator(&self.admin).await;
-        let nodes = admin
-            .list_nodes(ListNodesRequest::default())
-            .await
-            .unwrap()
-            .into_inner()
-            .nodes;
-        assert!(nodes.is_empty());
-    }
 }

@@ -7,6 +7,7 @@ use crate::serve::{Config, Daemon};
 use hyper_util::rt::TokioIo;
 use quorate_pki::{KeyRequest, TlsMaterial, client_config, pinned_client_config};
 use quorate_proto::token::JoinToken;
+use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
@@ -43,12 +44,16 @@ impl Bench {
         let report = initialise(&state, &etc, &["localhost:7443".to_owned()])
             .await
             .unwrap();
-        let context = std::fs::read_to_string(report.context).unwrap();
+        Bench::start(folder, &report.context).await
+    }
+
+    async fn start(folder: tempfile::TempDir, context: &Path) -> Self {
+        let context = std::fs::read_to_string(context).unwrap();
         let context: Context = serde_saphyr::from_str(&context).unwrap();
-        let daemon = Daemon::start(&config(&state)).await.unwrap();
+        let daemon = Daemon::start(&config(&folder.path().join("state"))).await;
         Bench {
             folder,
-            daemon,
+            daemon: daemon.unwrap(),
             admin: context.material(),
         }
     }
@@ -93,15 +98,7 @@ impl Bench {
             force: false,
         });
         let report = restored.await.unwrap();
-        let context = std::fs::read_to_string(&report.context).unwrap();
-        let context: Context = serde_saphyr::from_str(&context).unwrap();
-        let daemon = Daemon::start(&config(&state)).await.unwrap();
-        let bench = Bench {
-            folder,
-            daemon,
-            admin: context.material(),
-        };
-        (bench, report)
+        (Bench::start(folder, &report.context).await, report)
     }
 
     pub async fn operator(&self, who: &TlsMaterial) -> OperatorClient<Channel> {
@@ -156,19 +153,58 @@ impl Bench {
         }
     }
 
-    pub async fn listed(&self, name: &str) -> NodeInfo {
+    pub async fn nodes(&self) -> Vec<NodeInfo> {
         let mut admin = self.operator(&self.admin).await;
-        let nodes = admin
-            .list_nodes(ListNodesRequest::default())
-            .await
-            .unwrap()
-            .into_inner()
-            .nodes;
-        nodes
-            .into_iter()
-            .find(|node| node.name == name && !node.revoked)
-            .unwrap()
+        list_nodes(&mut admin).await.unwrap()
     }
+
+    pub async fn listed(&self, name: &str) -> NodeInfo {
+        let mut nodes = self.nodes().await.into_iter();
+        nodes.find(|it| it.name == name && !it.revoked).unwrap()
+    }
+
+    /// The audit log, newest first.
+    pub async fn audit(&self) -> Vec<AuditEntry> {
+        let mut admin = self.operator(&self.admin).await;
+        let audit = admin.list_audit(ListAuditRequest { limit: 1000 }).await;
+        audit.unwrap().into_inner().entries
+    }
+
+    pub async fn revoke_node(&self, name: &str) {
+        let mut admin = self.operator(&self.admin).await;
+        let request = RevokeNodeRequest { name: name.into() };
+        admin.revoke_node(request).await.unwrap();
+    }
+
+    /// Whether a new connection with this configuration can list nodes.
+    pub async fn accepts(&self, config: ClientConfig) -> bool {
+        match dial(self.daemon.session_address, config).await {
+            Ok(channel) => list_nodes(&mut OperatorClient::new(channel)).await.is_ok(),
+            Err(_) => false,
+        }
+    }
+
+    pub async fn upload(
+        &self,
+        header: ArtifactRef,
+        content: &[u8],
+    ) -> Result<AddArtifactResponse, Status> {
+        let data = content.chunks(100_000).map(|it| Part::Data(it.to_vec()));
+        let parts = std::iter::once(Part::Header(header)).chain(data);
+        let parts: Vec<_> = parts.map(upload_part).collect();
+        let mut admin = self.operator(&self.admin).await;
+        let answer = admin.add_artifact(tokio_stream::iter(parts)).await;
+        answer.map(tonic::Response::into_inner)
+    }
+}
+
+pub fn upload_part(part: Part) -> AddArtifactRequest {
+    AddArtifactRequest { part: Some(part) }
+}
+
+pub async fn list_nodes(client: &mut OperatorClient<Channel>) -> Result<Vec<NodeInfo>, Status> {
+    let answer = client.list_nodes(ListNodesRequest::default()).await?;
+    Ok(answer.into_inner().nodes)
 }
 
 fn config(state: &Path) -> Config {
@@ -231,6 +267,17 @@ impl TestNode {
     pub async fn client(&self) -> Result<AgentClient<Channel>, tonic::transport::Error> {
         let channel = dial(self.address, client_config(&self.material).unwrap()).await?;
         Ok(AgentClient::new(channel))
+    }
+
+    /// Renews the certificate over a new connection and switches to it. Returns `None` if that is rejected.
+    pub async fn renew(&mut self) -> Option<()> {
+        let key = KeyRequest::generate().unwrap();
+        let csr_pem = key.csr_pem.clone();
+        let mut client = self.client().await.ok()?;
+        let granted = client.renew(RenewRequest { csr_pem }).await.ok()?;
+        let granted = granted.into_inner();
+        self.material = material(key, granted.certificate_pem, granted.ca_bundle_pem);
+        Some(())
     }
 
     pub async fn open(&self, hello_id: &str) -> TestSession {

@@ -72,8 +72,7 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
     assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "two");
 
     let mut admin = bench.operator(&bench.admin).await;
-    let audit = admin.list_audit(ListAuditRequest::default()).await.unwrap();
-    let mut audit = audit.into_inner().entries;
+    let mut audit = bench.audit().await;
     audit.retain(|entry| entry.what == "logs");
     let audit: Vec<_> = audit.iter().map(|it| (&*it.who, &*it.detail)).collect();
     assert_eq!(audit, [("operator/otto", "kube-apiserver of n1, followed")]);

@@ -85,9 +85,7 @@ async fn a_scrape_tells_of_nodes_and_their_certificates() {
         1,
         "an unknown expiry is not exported"
     );
-    let admin = &mut bench.operator(&bench.admin).await;
-    let gone = RevokeNodeRequest { name: "n1".into() };
-    admin.revoke_node(gone).await.unwrap();
+    bench.revoke_node("n1").await;
     let answer = get(&bench, "/metrics").await;
     assert!(!answer.contains("node=\"n1\""), "{answer}");
     assert!(answer.contains("\nquorate_agents_enrolled 1\n"), "{answer}");

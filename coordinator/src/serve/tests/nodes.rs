@@ -111,42 +111,17 @@ async fn a_node_is_out_though_the_caller_left_during_the_commit() {
 #[tokio::test]
 async fn a_revoked_node_is_out_at_once() {
     let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+    let mut node = bench.node("n1").await;
     let mut session = node.session().await;
     let mut client = node.client().await.unwrap();
-    let mut admin = bench.operator(&bench.admin).await;
-    admin
-        .revoke_node(RevokeNodeRequest {
-            name: "n1".to_owned(),
-        })
-        .await
-        .unwrap();
+
+    bench.revoke_node("n1").await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert_eq!(session.next().await, None);
-    let key = KeyRequest::generate().unwrap();
-    let refused = client
-        .renew(RenewRequest {
-            csr_pem: key.csr_pem.clone(),
-        })
-        .await
-        .unwrap_err();
+    let refused = client.renew(RenewRequest::default()).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
-    let again = async {
-        let mut client = node.client().await.ok()?;
-        client
-            .renew(RenewRequest {
-                csr_pem: key.csr_pem,
-            })
-            .await
-            .ok()
-    };
-    assert!(again.await.is_none());
-    let nodes = admin
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap()
-        .into_inner()
-        .nodes;
+    assert!(node.renew().await.is_none());
+    let nodes = bench.nodes().await;
     assert!(nodes.len() == 1 && nodes[0].revoked);
 }
 
@@ -154,18 +129,11 @@ async fn a_revoked_node_is_out_at_once() {
 async fn a_renewed_certificate_serves_as_the_old_one_did() {
     let bench = Bench::new().await;
     let mut node = bench.node("n1").await;
-    let key = KeyRequest::generate().unwrap();
-    let mut client = node.client().await.unwrap();
-    let granted = client
-        .renew(RenewRequest {
-            csr_pem: key.csr_pem.clone(),
-        })
-        .await
-        .unwrap()
-        .into_inner();
+    let material = node.material.clone();
+    node.renew().await.unwrap();
+    let renewed = std::mem::replace(&mut node.material, material);
     node.session().await;
-    node.material.cert_chain_pem = granted.certificate_pem;
-    node.material.key_pem = key.key_pem;
+    node.material = renewed;
     node.session().await;
 }
 
@@ -223,21 +191,13 @@ async fn an_old_copy_of_the_state_is_noticed() {
     let session = node.session().await;
     drop(session);
     assert!(bench.daemon.parts.store.notices().is_empty());
-    let (say, messages) = tokio::sync::mpsc::channel(1);
+
     let hello = Hello {
         node_id: node.id.clone(),
         highest_epoch: u64::MAX,
         ..Hello::default()
     };
-    say.send(AgentMessage {
-        message: Some(FromAgent::Hello(hello)),
-    })
-    .await
-    .unwrap();
-    let mut client = node.client().await.unwrap();
-    let stream = tokio_stream::wrappers::ReceiverStream::new(messages);
-    let mut hear = client.session(stream).await.unwrap().into_inner();
-    hear.message().await.unwrap();
+    node.say_hello(hello).await.next().await;
     let notices = bench.daemon.parts.store.notices();
     assert!(
         notices.len() == 1 && notices[0].contains("newer coordinator"),
@@ -255,8 +215,7 @@ async fn lists_come_in_pages_and_by_what_is_asked() {
     let _session = nodes[1].session().await;
     until(|| async { bench.listed("w1").await.connected }).await;
     let mut admin = bench.operator(&bench.admin).await;
-    let gone = RevokeNodeRequest { name: "w4".into() };
-    admin.revoke_node(gone).await.unwrap();
+    bench.revoke_node("w4").await;
     let mut list = async |name: &str, state: &str, page_size, page_token: &str| {
         let request = ListNodesRequest {
             name: name.into(),

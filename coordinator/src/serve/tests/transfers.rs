@@ -1,11 +1,11 @@
 //! Tests of artifact uploads and downloads.
 
 use super::bench::*;
+use crate::artifacts::tests::header_of;
 use crate::server::problem;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::*;
-use sha2::{Digest, Sha256};
 use tonic::Code;
 
 fn content() -> Vec<u8> {
@@ -16,31 +16,11 @@ fn content() -> Vec<u8> {
 
 fn header(content: &[u8]) -> ArtifactRef {
     ArtifactRef {
-        digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
         name: "images.tar".to_owned(),
-        size: content.len() as u64,
         kind: ArtifactKind::Image as i32,
         images: vec!["registry.k8s.io/pause:3.10".to_owned()],
-        ..ArtifactRef::default()
+        ..header_of(content)
     }
-}
-
-async fn add(
-    bench: &Bench,
-    header: ArtifactRef,
-    content: &[u8],
-) -> Result<AddArtifactResponse, tonic::Status> {
-    let mut parts = vec![AddArtifactRequest {
-        part: Some(Part::Header(header)),
-    }];
-    for chunk in content.chunks(100_000) {
-        parts.push(AddArtifactRequest {
-            part: Some(Part::Data(chunk.to_vec())),
-        });
-    }
-    let mut operator = bench.operator(&bench.admin).await;
-    let answer = operator.add_artifact(tokio_stream::iter(parts)).await;
-    answer.map(tonic::Response::into_inner)
 }
 
 #[tokio::test]
@@ -49,18 +29,10 @@ async fn what_was_added_is_fetched_from_any_offset() {
     let content = content();
     let header = header(&content);
     let digest = header.digest.clone();
-    assert!(
-        !add(&bench, header.clone(), &content)
-            .await
-            .unwrap()
-            .already_there
-    );
-    assert!(
-        add(&bench, header.clone(), &content)
-            .await
-            .unwrap()
-            .already_there
-    );
+    for already_there in [false, true] {
+        let added = bench.upload(header.clone(), &content).await.unwrap();
+        assert_eq!(added.already_there, already_there);
+    }
     let mut admin = bench.operator(&bench.admin).await;
     let listed = admin
         .list_artifacts(ListArtifactsRequest {})
@@ -111,12 +83,10 @@ async fn what_is_not_there_is_said_so() {
 async fn a_wrong_upload_is_refused() {
     let bench = Bench::new().await;
     let content = content();
-    let refused = add(&bench, header(b"other"), &content).await.unwrap_err();
+    let refused = bench.upload(header(b"other"), &content).await.unwrap_err();
     assert_eq!(problem(&refused).code, "invalid-content");
     let mut operator = bench.operator(&bench.admin).await;
-    let headless = AddArtifactRequest {
-        part: Some(Part::Data(content)),
-    };
+    let headless = upload_part(Part::Data(content));
     let refused = operator
         .add_artifact(tokio_stream::iter([headless]))
         .await

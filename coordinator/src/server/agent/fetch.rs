@@ -18,10 +18,7 @@ use tonic::Status;
 
 /// The limit on open downloads, including queued ones. An agent requests four at a time, so a node may have twice what it needs after a
 /// restart. One node can never hold more than half of the send permits, even if it reads nothing.
-const OPEN: Bound = Bound {
-    total: 8192,
-    each: 16,
-};
+const OPEN: Bound = Bound::new(8192, 16);
 /// The number of files sent concurrently. Each buffers a few chunks, about 100 MiB in total.
 const AT_A_TIME: usize = 128;
 /// Chunks read ahead of the network.

@@ -50,5 +50,8 @@ pub async fn remove(
 }
 
 fn misplaced() -> Problem {
-    Problem::new("invalid-upload", "an upload must be one header followed by data")
+    Problem::new(
+        "invalid-upload",
+        "an upload must be one header followed by data",
+    )
 }

@@ -23,10 +23,7 @@ impl Resolver<'_> {
         self.check_kubernetes(kubernetes);
         let subnets = self.subnets(kubernetes, nodes, texts);
         self.place_networking_problems(documents);
-        let distribution = match self.file.distribution {
-            DistributionField::Kubeadm => Distribution::Kubeadm,
-            DistributionField::Etcd => Distribution::Etcd,
-        };
+
         let extra_names = self.file.certificate_names.clone();
         let mut names = Vec::new();
         for name in &extra_names {
@@ -38,7 +35,7 @@ impl Resolver<'_> {
         ClusterConfig {
             id: String::new(),
             name: self.file.name.clone(),
-            distribution: distribution as i32,
+            distribution: self.distribution() as i32,
             version: self.version(),
             endpoint: Some(endpoint),
             extra_names: names,

@@ -50,7 +50,10 @@ impl Resolver<'_> {
             if frontend.port == 0 || !ports.insert(frontend.port.into()) {
                 self.wrong(
                     "loadBalancer.frontends",
-                    format!("port {} of frontend {} is 0 or already in use", frontend.port, frontend.name),
+                    format!(
+                        "port {} of frontend {} is 0 or already in use",
+                        frontend.port, frontend.name
+                    ),
                 );
             }
         }
@@ -70,11 +73,8 @@ impl Resolver<'_> {
         ];
         let extra = frontends.iter().map(|it| (FRONTENDS, u32::from(it.port)));
         let listens: Vec<(&str, u32)> = own.into_iter().chain(extra).collect();
-        let distribution = match self.file.distribution {
-            DistributionField::Kubeadm => Distribution::Kubeadm,
-            DistributionField::Etcd => Distribution::Etcd,
-        };
-        for (port, purpose) in ports::of(distribution, node.member, node.worker) {
+
+        for (port, purpose) in ports::of(self.distribution(), node.member, node.worker) {
             for (field, _) in listens.iter().filter(|(_, it)| *it == u32::from(port)) {
                 let name = &node.name;
                 self.wrong(field, format!("port {port} conflicts with another role of load balancer {name}: {purpose}. Choose another port or another machine"));
@@ -96,7 +96,10 @@ impl Resolver<'_> {
         let name = &frontend.name;
         let twins = self.file.load_balancer.frontends.iter();
         if twins.filter(|twin| twin.name == *name).count() > 1 {
-            self.wrong(FIELD, format!("the frontend name {name} is used more than once"));
+            self.wrong(
+                FIELD,
+                format!("the frontend name {name} is used more than once"),
+            );
         }
         if is_reserved(name) || !name.bytes().any(|b| b.is_ascii_lowercase()) {
             self.wrong(

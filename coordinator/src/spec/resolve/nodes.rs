@@ -17,21 +17,27 @@ impl Resolver<'_> {
             let field = format!("nodes[{at}] ({})", node.name);
             self.check_name(&format!("{field}.name"), &node.name);
             if !names.insert(node.name.clone()) {
-                self.wrong(&field, format!("the name {} is used more than once", node.name));
+                self.wrong(
+                    &field,
+                    format!("the name {} is used more than once", node.name),
+                );
             }
             let address = self.node_address(&field, node);
             if !address.is_empty() && !addresses.insert(address.clone()) {
-                self.wrong(&field, format!("the address {address} is used more than once"));
+                self.wrong(
+                    &field,
+                    format!("the address {address} is used more than once"),
+                );
             }
-            let roles = self.roles(&field, node);
+            let (member, worker, load_balancer) = self.roles(&field, node);
             self.check_labels(&field, node);
             nodes.push(SpecNode {
                 config: NodeConfig {
                     name: node.name.clone(),
                     address,
-                    member: roles.0,
-                    worker: roles.1,
-                    load_balancer: roles.2,
+                    member,
+                    worker,
+                    load_balancer,
                     zone: node.zone.clone().unwrap_or_default(),
                     labels: node.labels.clone(),
                     taints: node

@@ -7,9 +7,7 @@ use std::fs;
 use std::path::Path;
 
 fn keeper(folder: &Path) -> Keeper {
-    let places = Places {
-        folder: folder.to_owned(),
-    };
+    let places = Places::new(folder);
     let opened = recovery::open(&places).unwrap();
     Keeper {
         places,

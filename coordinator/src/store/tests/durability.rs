@@ -197,10 +197,7 @@ fn what_was_not_written_is_not_seen() {
 
 #[test]
 fn jobs_after_the_end_find_the_queue_closed() {
-    let shared = Shared {
-        records: RwLock::default(),
-        notices: RwLock::default(),
-    };
+    let shared = Shared::new(Records::default(), Vec::new());
     let (queue, jobs) = mpsc::channel(4);
     let (reply, answer) = oneshot::channel();
     queue.try_send(Job::Close).unwrap();

@@ -40,13 +40,10 @@ async fn a_connection_does_not_outlive_its_certificate() {
     let short = Duration::from_secs(3);
     let brief = issue(&bench, Role::Admin, "brief", Usage::Client, short);
     let mut client = bench.operator(&brief).await;
-    client
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap();
+    list_nodes(&mut client).await.unwrap();
     let refused = tokio::time::timeout(LIMIT, async {
         loop {
-            if let Err(status) = client.list_nodes(ListNodesRequest::default()).await {
+            if let Err(status) = list_nodes(&mut client).await {
                 return status;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -55,14 +52,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
     let refused = refused.await.expect("it expired");
     assert_eq!(problem(&refused).code, "unauthenticated-expired");
     // A new connection fails too.
-    let again = dial(bench.daemon.session_address, client_config(&brief).unwrap()).await;
-    let call = async {
-        OperatorClient::new(again.ok()?)
-            .list_nodes(ListNodesRequest::default())
-            .await
-            .ok()
-    };
-    assert!(call.await.is_none());
+    assert!(!bench.accepts(client_config(&brief).unwrap()).await);
 }
 
 #[tokio::test]
@@ -106,18 +96,8 @@ async fn a_certificate_for_the_other_side_is_none() {
         (Role::Coordinator, Usage::Client, false),
     ] {
         let material = issue(&bench, role, "x", usage, day);
-        let channel = dial(
-            bench.daemon.session_address,
-            client_config(&material).unwrap(),
-        )
-        .await;
-        let call = async {
-            OperatorClient::new(channel.ok()?)
-                .list_nodes(ListNodesRequest::default())
-                .await
-                .ok()
-        };
-        assert_eq!(call.await.is_some(), good, "{role:?} {usage:?}");
+        let accepted = bench.accepts(client_config(&material).unwrap()).await;
+        assert_eq!(accepted, good, "{role:?} {usage:?}");
     }
 }
 
@@ -168,33 +148,12 @@ async fn an_agent_speaks_for_itself_alone() {
 async fn a_revoked_agent_cannot_come_back_with_what_it_renewed() {
     let bench = Bench::new().await;
     let mut node = bench.node("n1").await;
-    let key = quorate_pki::KeyRequest::generate().unwrap();
-    let request = RenewRequest {
-        csr_pem: key.csr_pem.clone(),
-    };
-    let renewed = node
-        .client()
-        .await
-        .unwrap()
-        .renew(request)
-        .await
-        .unwrap()
-        .into_inner();
-    node.material.cert_chain_pem = renewed.certificate_pem;
-    node.material.key_pem = key.key_pem;
+    node.renew().await.unwrap();
     let mut session = node.session().await;
-    let mut admin = bench.operator(&bench.admin).await;
-    let request = RevokeNodeRequest {
-        name: "n1".to_owned(),
-    };
-    admin.revoke_node(request).await.unwrap();
+    bench.revoke_node("n1").await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert_eq!(session.next().await, None);
-    let again = async {
-        let mut client = node.client().await.ok()?;
-        client.renew(RenewRequest::default()).await.ok()
-    };
-    assert!(again.await.is_none());
+    assert!(node.renew().await.is_none());
 }
 
 #[tokio::test]

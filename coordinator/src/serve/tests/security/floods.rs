@@ -20,7 +20,7 @@ const MANY: usize = 200;
 
 async fn is_served(bench: &Bench) -> bool {
     let mut admin = bench.operator(&bench.admin).await;
-    let list = admin.list_nodes(ListNodesRequest::default());
+    let list = list_nodes(&mut admin);
     timeout(LIMIT / 2, list)
         .await
         .is_ok_and(|answer| answer.is_ok())
@@ -109,7 +109,7 @@ async fn what_is_too_large_is_refused_and_the_connection_goes_on() {
     };
     let refused = admin.plan(plan).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange);
-    admin.list_nodes(ListNodesRequest::default()).await.unwrap();
+    list_nodes(&mut admin).await.unwrap();
 
     let node = bench.node("n1").await;
     let mut session = node.session().await;

@@ -2,10 +2,9 @@
 
 use super::super::bench::*;
 use crate::server::authorize::rule;
+use crate::server::authorize::tests::described as methods;
 use crate::server::problem;
 use http::uri::PathAndQuery;
-use prost::Message;
-use prost_types::FileDescriptorSet;
 use quorate_pki::{Role, TlsMaterial, client_config, pinned_client_config};
 use quorate_proto::v1::Problem;
 use tokio::time::timeout;
@@ -13,20 +12,6 @@ use tonic::Request;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
-
-fn methods() -> Vec<String> {
-    let set = FileDescriptorSet::decode(quorate_proto::DESCRIPTOR).unwrap();
-    let mut methods = Vec::new();
-    for file in &set.file {
-        for service in &file.service {
-            let name = format!("/{}.{}", file.package(), service.name());
-            let of_service = service.method.iter();
-            methods.extend(of_service.map(|method| format!("{name}/{}", method.name())));
-        }
-    }
-    assert!(methods.len() > 20, "the descriptor holds the services");
-    methods
-}
 
 /// Calls a method with an empty message, which every method can decode. Returns `None` if the call was authorized.
 async fn refusal(channel: &Channel, path: &str) -> Option<Problem> {

@@ -124,21 +124,13 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     until(|| async { bench.listed("n1").await.host.is_some() }).await;
 
     let mut admin = bench.operator(&bench.admin).await;
-    let audit = admin
-        .list_audit(ListAuditRequest { limit: 1000 })
-        .await
-        .unwrap()
-        .into_inner();
+    let audit = bench.audit().await;
     let tokens = admin
         .list_tokens(ListTokensRequest::default())
         .await
         .unwrap()
         .into_inner();
-    let nodes = admin
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
+    let nodes = list_nodes(&mut admin).await.unwrap();
     let status = admin
         .status(StatusRequest::default())
         .await
@@ -150,7 +142,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         .unwrap()
         .into_inner();
     let answers = format!("{audit:?} {tokens:?} {nodes:?} {status:?} {certificates:?}");
-    assert!(audit.entries.len() >= 5, "the flows were taken");
+    assert!(audit.len() >= 5, "the flows were taken");
 
     let secrets = [
         ("a token that was used", token.secret.to_string()),
@@ -169,10 +161,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let log = log.0.lock().unwrap().clone();
     assert!(contains(&log, "enrolled a node"), "the log was taken");
     let ca_key = fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
-    for (what, secret) in secrets
-        .iter()
-        .chain(&[("the CA's key", heart(&ca_key))])
-    {
+    for (what, secret) in secrets.iter().chain(&[("the CA's key", heart(&ca_key))]) {
         for (place, text) in [
             ("the log", log.as_slice()),
             ("answers", answers.as_bytes()),

@@ -17,10 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-const ROOM: Bound = Bound {
-    total: 50,
-    each: 50,
-};
+const ROOM: Bound = Bound::new(50, 50);
 
 /// A separate listener that accepts connections and keeps them open.
 struct Door {
@@ -94,7 +91,7 @@ async fn beyond_its_share_an_address_is_turned_away_and_others_are_not() {
     let door = door(
         &bench,
         Limits {
-            silent: Bound { total: 5, each: 3 },
+            silent: Bound::new(5, 3),
             waiting: ROOM,
             operators: ROOM,
             connections: ROOM,
@@ -127,8 +124,8 @@ async fn agents_that_find_no_place_are_told_so_and_operators_have_their_own() {
         &bench,
         Limits {
             silent: ROOM,
-            waiting: Bound { total: 3, each: 3 },
-            operators: Bound { total: 1, each: 1 },
+            waiting: Bound::new(3, 3),
+            operators: Bound::new(1, 1),
             connections: ROOM,
         },
     );

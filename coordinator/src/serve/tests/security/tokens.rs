@@ -81,16 +81,8 @@ async fn guessing_is_stopped_and_tells_nothing() {
         .unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
     // Clients with a certificate are not rate-limited from the same address.
-    let mut admin = bench.operator(&bench.admin).await;
-    let audit = admin
-        .list_audit(ListAuditRequest { limit: 100 })
-        .await
-        .unwrap()
-        .into_inner();
-    let refusals = audit
-        .entries
-        .iter()
-        .filter(|entry| entry.what == "enroll-refused");
+    let audit = bench.audit().await;
+    let refusals = audit.iter().filter(|entry| entry.what == "enroll-refused");
     assert_eq!(refusals.count(), 10);
 }
 
@@ -140,16 +132,6 @@ async fn an_altered_pin_ends_before_the_token_is_sent() {
     assert!(dial(bench.daemon.enroll_address, config).await.is_err());
     // The coordinator saw no attempt, and the token is still valid.
     assert_eq!(code(&bench, &token, "n1").await, "let in");
-    let mut admin = bench.operator(&bench.admin).await;
-    let audit = admin
-        .list_audit(ListAuditRequest { limit: 100 })
-        .await
-        .unwrap()
-        .into_inner();
-    assert!(
-        audit
-            .entries
-            .iter()
-            .all(|entry| entry.what != "enroll-refused")
-    );
+    let audit = bench.audit().await;
+    assert!(audit.iter().all(|entry| entry.what != "enroll-refused"));
 }

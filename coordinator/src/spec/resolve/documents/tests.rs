@@ -7,16 +7,22 @@ use std::collections::BTreeMap;
 const KUBEADM: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
 const KUBELET: &str = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n";
 
-/// The problems of a file with this inline configuration and this attached file.
-fn problems(inline: &str, beside: &str, containerd: serde_json::Value) -> Vec<Problem> {
-    let file = json!({
-        "name": "prod", "distribution": "kubeadm", "version": "v1.33.13", "endpoint": "lb.example:6443",
+fn cluster_file(version: &str, kubernetes: Value) -> Value {
+    json!({
+        "name": "prod", "distribution": "kubeadm", "version": version, "endpoint": "lb.example:6443",
         "nodes": [
             {"name": "cp1", "address": "10.0.0.1", "roles": ["control-plane"]},
             {"name": "w1", "address": "10.0.0.2", "roles": ["worker"]},
         ],
-        "kubernetes": {"config": inline, "configFiles": ["own.yaml"], "containerd": containerd},
-    });
+        "kubernetes": kubernetes,
+    })
+}
+
+/// The problems of a file with this inline configuration and this attached file.
+fn problems(inline: &str, beside: &str, containerd: serde_json::Value) -> Vec<Problem> {
+    let kubernetes =
+        json!({"config": inline, "configFiles": ["own.yaml"], "containerd": containerd});
+    let file = cluster_file("v1.33.13", kubernetes);
     let attachments = BTreeMap::from([("own.yaml".to_owned(), beside.to_owned())]);
     let resolved = resolve(&file.to_string(), &attachments, &|_| None);
     resolved.err().unwrap_or_default()
@@ -81,16 +87,9 @@ fn both_sides_make_control_groups_the_same_way() {
     }
 }
 
-/// Examines a file like that of [`problems`], with a `serviceSubnet`.
 fn examined(version: &str, config: &str) -> Result<Examined, Vec<Problem>> {
-    let file = json!({
-        "name": "prod", "distribution": "kubeadm", "version": version, "endpoint": "lb.example:6443",
-        "nodes": [
-            {"name": "cp1", "address": "10.0.0.1", "roles": ["control-plane"]},
-            {"name": "w1", "address": "10.0.0.2", "roles": ["worker"]},
-        ],
-        "kubernetes": {"config": config, "serviceSubnet": "10.96.0.0/12"},
-    });
+    let kubernetes = json!({"config": config, "serviceSubnet": "10.96.0.0/12"});
+    let file = cluster_file(version, kubernetes);
     examine(&file.to_string(), &BTreeMap::new(), &|_| None)
 }
 
