@@ -7,9 +7,9 @@ mod file;
 mod restore;
 
 pub use file::{Backup, read, write};
-pub use restore::{Forgotten, RestoreReport, Restoring, forget, restore};
+pub use restore::{Discarded, RestoreReport, Restoring, forget, restore};
 
-use crate::authority::Files;
+use crate::auth::Files;
 use crate::files::read_text;
 use crate::serve::Config;
 use crate::store::{Copy, Store};

@@ -2,11 +2,11 @@
 //! init can be run again and a finished one cannot.
 
 mod ownership;
-mod rights;
+mod privileges;
 
-pub(crate) use rights::as_owner;
+pub(crate) use privileges::as_owner;
 
-use crate::authority::{Authority, Files, server_names};
+use crate::auth::{Auth, Files, server_names};
 use crate::cli::context::Context;
 use crate::clock;
 use crate::files::{hostname, make_folder, write_atomic};
@@ -60,7 +60,7 @@ pub async fn initialise(
     let (context, pin) = as_owner(state_dir, make_state(&config)).await?;
     let context_path = config_dir.join("context.yaml");
     write_atomic(&context_path, context.to_file_text().as_bytes(), 0o600)?;
-    let owner = hand_over(state_dir)?;
+    let owner = chown_to_daemon(state_dir)?;
     write_atomic(&config_path, config_text(&config)?.as_bytes(), 0o644)?;
     Ok(InitReport {
         config: config_path,
@@ -107,15 +107,15 @@ pub(crate) async fn first_admin(
 ) -> Result<(Context, String), Problem> {
     let store = Arc::new(store);
     let names = server_names(&config.hosts()?, &hostname())?;
-    let authority = Authority::open(&config.state_dir, names, Arc::clone(&store))?;
-    let key = KeyRequest::generate().map_err(crate::authority::problem)?;
+    let auth = Auth::open(&config.state_dir, names, Arc::clone(&store))?;
+    let key = KeyRequest::generate().map_err(crate::auth::problem)?;
     let request = CreateUserRequest {
         name: FIRST_ADMIN.to_owned(),
         role: "admin".to_owned(),
         csr_pem: key.csr_pem.clone(),
         validity_seconds: ADMIN_VALIDITY_SECONDS,
     };
-    let granted = authority.create_user(who, &request).await?;
+    let granted = auth.create_user(who, &request).await?;
     store.close().await;
     let context = Context {
         name: "local".to_owned(),
@@ -124,7 +124,7 @@ pub(crate) async fn first_admin(
         cert_pem: granted.certificate_pem,
         key_pem: key.key_pem,
     };
-    Ok((context, authority.pin()))
+    Ok((context, auth.pin()))
 }
 
 /// The wildcard address with the advertised port.
@@ -150,7 +150,7 @@ pub(crate) fn config_text(config: &Config) -> Result<String, Problem> {
 
 /// Makes the daemon's user the owner of the state, if running as root. Unit tests skip this: that user cannot reach their directories, and
 /// they share sled's threads, some of which would keep its privileges.
-pub(crate) fn hand_over(state_dir: &Path) -> Result<Option<String>, Problem> {
+pub(crate) fn chown_to_daemon(state_dir: &Path) -> Result<Option<String>, Problem> {
     if cfg!(test) || !geteuid().is_root() {
         return Ok(None);
     }
@@ -160,7 +160,7 @@ pub(crate) fn hand_over(state_dir: &Path) -> Result<Option<String>, Problem> {
     let Some(user) = user else {
         return Ok(None);
     };
-    ownership::give(state_dir, &user)?;
+    ownership::chown_tree(state_dir, &user)?;
     Ok(Some(user.name))
 }
 
@@ -170,7 +170,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[tokio::test]
-    async fn once_and_not_again() {
+    async fn init_runs_only_once() {
         let folder = tempfile::tempdir().unwrap();
         let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
         let report = initialise(&state, &config, &["10.0.0.1:7443".to_owned()])
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_interrupted_one_is_completed() {
+    async fn an_interrupted_init_can_be_repeated() {
         let folder = tempfile::tempdir().unwrap();
         let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
         let first = initialise(&state, &config, &["a.example:7443".to_owned()])

@@ -8,22 +8,26 @@
 //! - [`instruments`] records metrics, and [`metrics`] serves them.
 
 pub mod artifacts;
-pub mod authority;
+pub mod auth;
 pub mod backup;
 pub mod cli;
 pub mod clock;
 pub mod engine;
+pub mod epoch;
 pub mod files;
 #[cfg(test)]
 #[path = "../../proto/src/fuzz.rs"]
 mod fuzz;
 pub mod init;
-pub mod meters;
+pub mod instruments;
 pub mod metrics;
-pub mod pages;
+pub mod pagination;
 pub mod serve;
 pub mod server;
 pub mod sessions;
 pub mod spec;
 pub mod store;
-pub mod tenure;
+
+#[rustfmt::skip] pub mod authority { pub use crate::auth::{Auth as Authority, *}; } // TEMP
+#[rustfmt::skip] pub mod meters { pub use crate::instruments::INSTRUMENTS as METERS; } // TEMP
+pub use pagination as pages; // TEMP

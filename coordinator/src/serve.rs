@@ -6,16 +6,16 @@ mod notify;
 pub use config::{Config, METRICS};
 
 use crate::artifacts::Artifacts;
-use crate::authority::{Authority, server_names};
+use crate::auth::{Auth, server_names};
 use crate::backup::Place;
 use crate::engine::choices::Choices;
 use crate::engine::{Engine, bridge};
+use crate::epoch::Epoch;
 use crate::files::hostname;
 use crate::metrics;
-use crate::server::{self, AgentsThread, Parts};
+use crate::server::{self, AgentRuntime, Components};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
-use crate::tenure::Tenure;
 use anyhow::Context;
 use quorate_proto::v1::Problem;
 use std::future::Future;
@@ -30,12 +30,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// The grace period for running calls at shutdown. systemd waits for 90 s.
-const DRAIN: Duration = Duration::from_secs(10);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub struct Daemon {
-    pub parts: Parts,
+    pub parts: Components,
     /// The address that serves agents and operators.
     pub session_address: SocketAddr,
     pub enroll_address: SocketAddr,
@@ -43,12 +43,12 @@ pub struct Daemon {
     /// Cancelled to stop the daemon, and when a listener exits unexpectedly.
     shutdown: CancellationToken,
     tasks: TaskTracker,
-    _agents: AgentsThread,
+    _agents: AgentRuntime,
 }
 
 struct Listeners {
     sessions: TcpListener,
-    enrolment: TcpListener,
+    enrollment: TcpListener,
     metrics: Option<TcpListener>,
 }
 
@@ -63,9 +63,9 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
     notify::ready();
     tracing::info!(
         version = VERSION,
-        epoch = daemon.parts.tenure.epoch(),
+        epoch = daemon.parts.epoch.current(),
         sessions = %daemon.session_address,
-        enrolment = %daemon.enroll_address,
+        enrollment = %daemon.enroll_address,
         metrics = daemon.metrics_address.map(|at| at.to_string()),
         "the coordinator is serving"
     );
@@ -86,19 +86,19 @@ impl Daemon {
         let state = &config.state_dir;
         // Listen first, so that agents queue while the store opens instead of being refused and backing off. A bind error is reported
         // later, because a locked store is the more informative error.
-        let agents = AgentsThread::start();
+        let agents = AgentRuntime::start();
         let agents = agents.map_err(|error| Problem::new("runtime-failed", error.to_string()))?;
         let session_listener = {
-            let _there = agents.runtime.enter();
+            let _runtime = agents.runtime.enter();
             listen(config.listen)
         };
         let store = Arc::new(Store::open(&state.join("store"))?);
         let names = server_names(&config.hosts()?, &hostname())?;
-        let authority = Arc::new(Authority::open(state, names, Arc::clone(&store))?);
+        let auth = Arc::new(Auth::open(state, names, Arc::clone(&store))?);
         // Advance the epoch before any order is sent, so that orders of different runs are distinguishable.
-        let tenure = Tenure::begin(Arc::clone(&store), Arc::clone(&authority)).await?;
-        let tenure = Arc::new(tenure);
-        let epoch = tenure.epoch();
+        let epoch = Epoch::begin(Arc::clone(&store), Arc::clone(&auth)).await?;
+        let epoch = Arc::new(epoch);
+
         let (sessions, events) = Sessions::new();
         let sessions = Arc::new(sessions);
         let artifacts = Artifacts::open(state.join("artifacts"), Arc::clone(&store))?;
@@ -111,65 +111,65 @@ impl Daemon {
             Arc::new(bridge::Bridge::new(
                 Arc::clone(&sessions),
                 Arc::clone(&store),
-                Arc::clone(&authority),
+                Arc::clone(&auth),
             )),
             Arc::new(Choices::new(Arc::clone(&artifacts), Arc::clone(&store))),
-            epoch,
+            epoch.current(),
             VERSION,
             events,
         )?;
-        if tenure.newer().is_some() {
+        if epoch.newer().is_some() {
             engine.stop();
         }
-        let parts = Parts {
+        let parts = Components {
             store,
-            authority,
+            auth,
             sessions,
             artifacts,
             engine: Arc::clone(&engine) as _,
-            tenure,
+            epoch,
             transfers: Arc::default(),
             place: Arc::new(Place::of(config)?),
             addresses: config.addresses()?,
         };
         let listeners = Listeners {
             sessions: session_listener,
-            enrolment: enroll_listener,
+            enrollment: enroll_listener,
             metrics,
         };
         Daemon::serve(parts, &engine, listeners, agents)
     }
 
     fn serve(
-        parts: Parts,
+        parts: Components,
         engine: &Arc<Engine>,
         listeners: Listeners,
-        agents: AgentsThread,
+        agents: AgentRuntime,
     ) -> Result<Self, Problem> {
         let Listeners {
             sessions,
-            enrolment,
+            enrollment,
             metrics,
         } = listeners;
         let shutdown = CancellationToken::new();
         let tasks = TaskTracker::new();
         let session_address = local(&sessions)?;
-        let enroll_address = local(&enrolment)?;
+        let enroll_address = local(&enrollment)?;
         let metrics_address = metrics.as_ref().map(local).transpose()?;
         let mutual =
             server::serve_mutual(parts.clone(), sessions, Handle::current(), shutdown.clone());
-        let enroll = server::serve_enrollment(parts.clone(), enrolment, shutdown.clone());
-        tasks.spawn_on(until_end(mutual, shutdown.clone()), &agents.runtime);
-        tasks.spawn(until_end(enroll, shutdown.clone()));
+        let enroll = server::serve_enrollment(parts.clone(), enrollment, shutdown.clone());
+        tasks.spawn_on(stop_on_exit(mutual, shutdown.clone()), &agents.runtime);
+        tasks.spawn(stop_on_exit(enroll, shutdown.clone()));
         if let Some(listener) = metrics {
             tasks.spawn(metrics::serve(parts.clone(), listener, shutdown.clone()));
         }
-        let authority = Arc::clone(&parts.authority);
+        let auth = Arc::clone(&parts.auth);
         let stop = shutdown.clone();
-        tasks.spawn(async move { authority.upkeep(stop).await });
-        let stepping_back = step_back(parts.clone(), Arc::clone(engine));
+        tasks.spawn(async move { auth.maintenance(stop).await });
+        let stepping_down = step_down(parts.clone(), Arc::clone(engine));
         let stop = shutdown.clone();
-        tasks.spawn(async move { stop.run_until_cancelled(stepping_back).await.unwrap_or(()) });
+        tasks.spawn(async move { stop.run_until_cancelled(stepping_down).await.unwrap_or(()) });
         tasks.close();
         Ok(Daemon {
             parts,
@@ -186,7 +186,7 @@ impl Daemon {
     pub async fn stop(self) {
         self.parts.sessions.end_all("the coordinator is stopping");
         self.shutdown.cancel();
-        if timeout(DRAIN, self.tasks.wait()).await.is_err() {
+        if timeout(SHUTDOWN_GRACE, self.tasks.wait()).await.is_err() {
             tracing::warn!("some calls did not finish before shutdown");
         }
         self.parts.store.close().await;
@@ -209,14 +209,14 @@ fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
 }
 
 /// Once agents follow a newer coordinator, stops the engine and disconnects the remaining agents so that they move too.
-async fn step_back(parts: Parts, engine: Arc<Engine>) {
-    parts.tenure.superseded().await;
+async fn step_down(parts: Components, engine: Arc<Engine>) {
+    parts.epoch.superseded().await;
     engine.stop();
     parts.sessions.end_all(SUPERSEDED);
 }
 
 /// Shuts the daemon down when a listener exits, so that systemd restarts it.
-async fn until_end(serve: impl Future<Output = ()>, shutdown: CancellationToken) {
+async fn stop_on_exit(serve: impl Future<Output = ()>, shutdown: CancellationToken) {
     let _ends = shutdown.drop_guard();
     serve.await;
 }

@@ -3,35 +3,35 @@
 //! A connection passes through `listener` (TLS handshake), `connection` (identity), `http2` and `authorize` (the table of roles).
 
 mod agent;
+mod agent_runtime;
 pub mod authorize;
 mod connection;
 mod enrollment;
-pub(crate) mod gate;
 mod http2;
+pub(crate) mod limits;
 pub(crate) mod listener;
 pub(crate) mod operator;
 mod status;
-mod thread;
+mod throttle;
 mod transfers;
-mod turns;
 
+pub use agent_runtime::AgentRuntime;
 pub use connection::{Caller, Peer};
 pub use listener::bind;
 pub use status::{problem, to_status};
-pub use thread::AgentsThread;
 
 use crate::artifacts::Artifacts;
-use crate::authority::Authority;
+use crate::auth::Auth;
 use crate::backup::Place;
 use crate::engine::api::EngineApi;
+use crate::epoch::Epoch;
 use crate::sessions::Sessions;
 use crate::store::Store;
-use crate::tenure::Tenure;
 use agent::AgentService;
 use authorize::Authorize;
 use enrollment::EnrollmentService;
-use gate::Limits;
-use http2::Terms;
+use http2::ConnectionSettings;
+use limits::Limits;
 use operator::OperatorService;
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
 use quorate_proto::token::Address;
@@ -50,14 +50,14 @@ pub use transfers::Transfers;
 
 /// The maximum age of a connection, which bounds how stale its certificate check can be.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(3600);
-const MUTUAL: Terms = Terms {
+const MUTUAL: ConnectionSettings = ConnectionSettings {
     age: MAX_AGE,
     grace: Duration::from_secs(60),
     // Large enough for uploads to saturate a link with a few milliseconds of latency.
     window: 1024 * 1024,
 };
 /// An enrollment is one small call.
-const ENROLLMENT: Terms = Terms {
+const ENROLLMENT: ConnectionSettings = ConnectionSettings {
     age: Duration::from_secs(30),
     grace: Duration::from_secs(5),
     window: 64 * 1024,
@@ -68,13 +68,13 @@ const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
 
 /// The components that the services share.
 #[derive(Clone)]
-pub struct Parts {
+pub struct Components {
     pub store: Arc<Store>,
-    pub authority: Arc<Authority>,
+    pub auth: Arc<Auth>,
     pub sessions: Arc<Sessions>,
     pub artifacts: Arc<Artifacts>,
     pub engine: Arc<dyn EngineApi>,
-    pub tenure: Arc<Tenure>,
+    pub epoch: Arc<Epoch>,
     /// The configuration and CA, for backups.
     pub place: Arc<Place>,
     pub transfers: Arc<Transfers>,
@@ -84,7 +84,7 @@ pub struct Parts {
 
 /// Runs a call to completion even if the client disconnects. A call that commits and then acts must not be cancelled in between, or an
 /// identity that is revoked on disk would still be accepted.
-async fn to_the_end<T: Send + 'static>(
+async fn run_to_completion<T: Send + 'static>(
     call: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> Result<T, Problem> {
     let ended = tokio::spawn(call).await;
@@ -94,13 +94,13 @@ async fn to_the_end<T: Send + 'static>(
 /// Serves agents and operators until `shutdown`, then waits for running calls. Operator calls can take a second of CPU time, so they run on
 /// the `operators` runtime.
 pub async fn serve_mutual(
-    parts: Parts,
+    parts: Components,
     listener: TcpListener,
     operators: Handle,
     shutdown: CancellationToken,
 ) {
-    let authority = Arc::clone(&parts.authority);
-    let config = move || authority.mutual_config();
+    let auth = Arc::clone(&parts.auth);
+    let config = move || auth.mutual_config();
     let incoming = listener::accept(
         listener,
         config,
@@ -108,7 +108,7 @@ pub async fn serve_mutual(
         operators,
         shutdown.clone(),
     );
-    let authorize = Authorize::new(Arc::clone(&parts.authority), Arc::clone(&parts.tenure));
+    let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
     let agent = AgentServer::new(AgentService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -120,9 +120,13 @@ pub async fn serve_mutual(
 }
 
 /// Serves machines that have no certificate yet.
-pub async fn serve_enrollment(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
-    let authority = Arc::clone(&parts.authority);
-    let config = move || authority.enroll_config();
+pub async fn serve_enrollment(
+    parts: Components,
+    listener: TcpListener,
+    shutdown: CancellationToken,
+) {
+    let auth = Arc::clone(&parts.auth);
+    let config = move || auth.enroll_config();
     let incoming = listener::accept(
         listener,
         config,
@@ -130,8 +134,8 @@ pub async fn serve_enrollment(parts: Parts, listener: TcpListener, shutdown: Can
         Handle::current(),
         shutdown.clone(),
     );
-    let authorize = Authorize::new(Arc::clone(&parts.authority), Arc::clone(&parts.tenure));
-    let enrollment = EnrollmentServer::new(EnrollmentService::new(parts.authority, parts.sessions))
+    let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
+    let enrollment = EnrollmentServer::new(EnrollmentService::new(parts.auth, parts.sessions))
         .max_decoding_message_size(MAX_ENROLL_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let routes = Routes::new(enrollment).prepare();

@@ -2,17 +2,17 @@
 //! revoked. A newer session replaces an older one.
 
 mod event;
-mod lines;
 mod logs;
-mod news;
+mod progress_dedup;
 mod quota;
+mod report_diff;
 mod view;
 
 pub use event::{Event, Node, Sealed};
 pub use quota::Share;
 pub use view::NodeView;
 
-use lines::Heard;
+use progress_dedup::SeenLines;
 use prost::Message as _;
 use quorate_proto::limits::{REPORT_AT_REST_MS, WATCHED_AT_REST_MS};
 use quorate_proto::v1::{
@@ -39,7 +39,7 @@ const EVENTS: usize = 4096;
 const PROGRESS_BYTES: usize = 8 * 1024;
 
 pub struct Sessions {
-    nodes: Mutex<HashMap<String, Slot>>,
+    nodes: Mutex<HashMap<String, NodeEntry>>,
     events: mpsc::Sender<Event>,
     next: AtomicU64,
 }
@@ -52,10 +52,10 @@ pub fn outbox() -> (OutboxSender, Outbox) {
     mpsc::channel(OUTBOX)
 }
 
-struct Slot {
+struct NodeEntry {
     view: NodeView,
     live: Option<Live>,
-    heard: Heard,
+    heard: SeenLines,
     quota: Quota,
 }
 
@@ -65,7 +65,7 @@ struct Live {
     ended: CancellationToken,
     /// Whether the node was ever told to stop its pods when it is isolated. `None` if this session has not said yet, so an earlier
     /// instruction may still apply.
-    duty: Option<bool>,
+    isolation_enabled: Option<bool>,
     /// The node was told to report faster than the idle rate or to probe a suspect, so even an unchanged report wakes the engine.
     awaited: bool,
     /// Log queries without a reply, by their IDs.
@@ -111,7 +111,7 @@ impl Sessions {
         peer: SocketAddr,
         outbox: OutboxSender,
     ) -> Option<Session> {
-        let quota = self.lock().get(&node.name).map(|slot| slot.quota.clone());
+        let quota = self.lock().get(&node.name).map(|entry| entry.quota.clone());
         let quota = quota.unwrap_or_default();
         let share = quota.take(0)?;
         let session = Session {
@@ -124,7 +124,7 @@ impl Sessions {
             number: session.number,
             outbox,
             ended: session.ended.clone(),
-            duty: None,
+            isolation_enabled: None,
             awaited: false,
             log_queries: HashMap::new(),
         };
@@ -132,46 +132,49 @@ impl Sessions {
         let older = {
             let mut nodes = self.lock();
             let older = nodes.remove(&node.name);
-            let (older, heard) = older.map(|slot| (slot.live, slot.heard)).unzip();
-            let slot = Slot {
+            let (older, heard) = older.map(|entry| (entry.live, entry.heard)).unzip();
+            let entry = NodeEntry {
                 view,
                 live: Some(live),
                 // Orders keep running across sessions.
                 heard: heard.unwrap_or_default(),
                 quota: session.quota.clone(),
             };
-            nodes.insert(node.name.clone(), slot);
+            nodes.insert(node.name.clone(), entry);
             older.flatten()
         };
         if let Some(older) = older {
             older.ended.cancel();
         }
-        self.tell(Event::Connected { node, share }).await;
+        self.emit(Event::Connected { node, share }).await;
         Some(session)
     }
 
     /// Ends a session, unless a newer one has replaced it. `clean` means that the agent said goodbye.
     pub async fn close(&self, session: &Session, clean: bool) {
-        let was_current = self.with_current(session, |slot| {
-            slot.live = None;
-            slot.view.connected = false;
+        let was_current = self.with_current(session, |entry| {
+            entry.live = None;
+            entry.view.connected = false;
         });
         if was_current.is_some() {
             let node = session.node.clone();
-            self.tell(Event::Disconnected { node, clean }).await;
+            self.emit(Event::Disconnected { node, clean }).await;
         }
     }
 
     pub fn heard(&self, session: &Session) {
-        self.with_current(session, |slot| slot.view.heard());
+        self.with_current(session, |entry| entry.view.heard());
     }
 
     /// Returns whether the node needs a reply. Replies are skipped where possible, because each costs as much as a heartbeat and thousands
     /// arrive per second.
     pub fn heartbeat(&self, session: &Session, unix_ms: i64) -> bool {
-        let awaited = self.with_current(session, |slot| {
-            slot.view.clock(unix_ms);
-            slot.live.as_ref().is_some_and(|it| it.duty != Some(false))
+        let awaited = self.with_current(session, |entry| {
+            entry.view.clock(unix_ms);
+            entry
+                .live
+                .as_ref()
+                .is_some_and(|it| it.isolation_enabled != Some(false))
         });
         awaited == Some(true)
     }
@@ -179,8 +182,8 @@ impl Sessions {
     /// Stores the report and notifies the engine, unless its queue is full. An idle node's unchanged report causes no event; the next round
     /// reads it.
     pub fn report(&self, session: &Session, report: NodeReport) {
-        let counts = self.with_current(session, |slot| {
-            slot.view.observed(report) || slot.live.as_ref().is_some_and(|it| it.awaited)
+        let counts = self.with_current(session, |entry| {
+            entry.view.observed(report) || entry.live.as_ref().is_some_and(|it| it.awaited)
         });
         if counts == Some(true) {
             let node = session.node.clone();
@@ -193,7 +196,7 @@ impl Sessions {
         if progress.encoded_len() > PROGRESS_BYTES {
             return;
         }
-        let new = self.with_current(session, |slot| slot.heard.is_new(&progress));
+        let new = self.with_current(session, |entry| entry.heard.is_new(&progress));
         if new == Some(true) {
             let node = session.node.clone();
             let _ = self.events.try_send(Event::Progress { node, progress });
@@ -208,7 +211,7 @@ impl Sessions {
         let Some(result) = done.result.map(Box::new) else {
             return tracing::warn!(node = node.name, "ignored an empty order result");
         };
-        self.with_current(session, |slot| slot.heard.forget(&result.id));
+        self.with_current(session, |entry| entry.heard.forget(&result.id));
         let Some(share) = session.quota.take(bytes) else {
             return tracing::debug!(
                 node = node.name,
@@ -223,11 +226,11 @@ impl Sessions {
             at: Instant::now(),
             share,
         };
-        self.tell(event).await;
+        self.emit(event).await;
     }
 
     /// Sends an event that must not be lost. Waits while the engine's queue is full.
-    async fn tell(&self, event: Event) {
+    async fn emit(&self, event: Event) {
         // This fails only if the engine has already stopped.
         let _ = self.events.send(event).await;
     }
@@ -235,21 +238,21 @@ impl Sessions {
     /// Queues a message for a node without waiting.
     pub fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), SendError> {
         let mut nodes = self.lock();
-        let live = nodes.get_mut(name).and_then(|slot| slot.live.as_mut());
+        let live = nodes.get_mut(name).and_then(|entry| entry.live.as_mut());
         let live = live.ok_or(SendError::NotConnected)?;
-        let (duty, awaited) = match &message.message {
+        let (isolation_enabled, awaited) = match &message.message {
             // Every session starts at this pace. Sending it would make each of thousands of agents reply with a report.
             Some(coordinator_message::Message::Pace(pace))
-                if live.duty.is_none() && *pace == at_rest() =>
+                if live.isolation_enabled.is_none() && *pace == at_rest() =>
             {
-                live.duty = Some(false);
+                live.isolation_enabled = Some(false);
                 return Ok(());
             }
             Some(coordinator_message::Message::Pace(pace)) => (
-                Some(pace.isolation.is_some() || live.duty == Some(true)),
+                Some(pace.isolation.is_some() || live.isolation_enabled == Some(true)),
                 pace.report_ms < WATCHED_AT_REST_MS || !pace.suspects.is_empty(),
             ),
-            Some(_) | None => (live.duty, live.awaited),
+            Some(_) | None => (live.isolation_enabled, live.awaited),
         };
         live.outbox
             .try_send(Box::new(message))
@@ -257,7 +260,7 @@ impl Sessions {
                 mpsc::error::TrySendError::Full(_) => SendError::Full,
                 mpsc::error::TrySendError::Closed(_) => SendError::NotConnected,
             })?;
-        (live.duty, live.awaited) = (duty, awaited);
+        (live.isolation_enabled, live.awaited) = (isolation_enabled, awaited);
         Ok(())
     }
 
@@ -267,15 +270,15 @@ impl Sessions {
 
     /// Reads a node's view without cloning it.
     pub fn look<T>(&self, name: &str, look: impl FnOnce(&NodeView) -> T) -> Option<T> {
-        self.lock().get(name).map(|slot| look(&slot.view))
+        self.lock().get(name).map(|entry| look(&entry.view))
     }
 
     /// Returns the number of connected nodes and each node's latest report.
     pub fn reports(&self) -> (usize, Vec<(String, Arc<NodeReport>)>) {
         let nodes = self.lock();
-        let connected = nodes.values().filter(|slot| slot.view.connected).count();
-        let reported = |(name, slot): (&String, &Slot)| {
-            let report = slot.view.report.as_ref()?;
+        let connected = nodes.values().filter(|entry| entry.view.connected).count();
+        let reported = |(name, entry): (&String, &NodeEntry)| {
+            let report = entry.view.report.as_ref()?;
             Some((name.clone(), Arc::clone(report)))
         };
         (connected, nodes.iter().filter_map(reported).collect())
@@ -289,39 +292,39 @@ impl Sessions {
     /// The total length of the agents' queues.
     pub fn messages_waiting(&self) -> usize {
         let nodes = self.lock();
-        let live = nodes.values().filter_map(|slot| slot.live.as_ref());
+        let live = nodes.values().filter_map(|entry| entry.live.as_ref());
         live.map(|live| live.outbox.max_capacity() - live.outbox.capacity())
             .sum()
     }
 
     /// Ends the session of a revoked identity and drops its report.
     pub async fn revoke(&self, node: &Node, reason: &str) {
-        let slot = {
+        let entry = {
             let mut nodes = self.lock();
             let same = nodes
                 .get(&node.name)
-                .is_some_and(|slot| slot.view.id == node.id);
+                .is_some_and(|entry| entry.view.id == node.id);
             same.then(|| nodes.remove(&node.name)).flatten()
         };
-        if let Some(live) = slot.and_then(|slot| slot.live) {
+        if let Some(live) = entry.and_then(|entry| entry.live) {
             let _ = live.outbox.try_send(Box::new(goodbye(reason)));
             live.ended.cancel();
             let node = node.clone();
-            self.tell(Event::Disconnected { node, clean: false }).await;
+            self.emit(Event::Disconnected { node, clean: false }).await;
         }
     }
 
     /// Ends all sessions with a goodbye that asks the agents to spread out their reconnects.
     pub fn end_all(&self, reason: &str) {
         let mut nodes = self.lock();
-        let live = nodes.values().filter(|slot| slot.live.is_some()).count();
+        let live = nodes.values().filter(|entry| entry.live.is_some()).count();
         let goodbye = Goodbye {
             reason: reason.to_owned(),
             return_within_ms: u32::try_from(live).unwrap_or(u32::MAX) / RETURN_PER_MS,
         };
-        for slot in nodes.values_mut() {
-            slot.view.connected = false;
-            if let Some(live) = slot.live.take() {
+        for entry in nodes.values_mut() {
+            entry.view.connected = false;
+            if let Some(live) = entry.live.take() {
                 let goodbye = coordinator_message::Message::Goodbye(goodbye.clone());
                 let goodbye = CoordinatorMessage {
                     message: Some(goodbye),
@@ -332,14 +335,18 @@ impl Sessions {
         }
     }
 
-    fn with_current<T>(&self, session: &Session, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
+    fn with_current<T>(
+        &self,
+        session: &Session,
+        change: impl FnOnce(&mut NodeEntry) -> T,
+    ) -> Option<T> {
         let mut nodes = self.lock();
-        let slot = nodes.get_mut(&session.node.name)?;
-        let number = slot.live.as_ref().map(|live| live.number);
-        (number == Some(session.number)).then(|| change(slot))
+        let entry = nodes.get_mut(&session.node.name)?;
+        let number = entry.live.as_ref().map(|live| live.number);
+        (number == Some(session.number)).then(|| change(entry))
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Slot>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, NodeEntry>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,13 +12,13 @@ pub mod file;
 pub mod images;
 mod kubeadm;
 pub mod orphans;
-pub mod proof;
+pub mod probes;
 pub mod resolve;
 pub mod settings;
 pub mod snapshots;
 pub mod storage;
 mod subnets;
-mod words;
+mod syntax;
 
 pub use resolve::{Spec, SpecNode};
 

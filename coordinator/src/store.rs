@@ -8,37 +8,38 @@
 //! Callers use [`Key`], [`Prefix`], [`Transaction`] and [`RecordCache`]. `checkpoint` copies the write-ahead log (`wal`) into sled
 //! (`disk`), `export` keeps a second copy, and `recovery` rebuilds sled from these.
 
+mod cache;
 mod checkpoint;
 mod copy;
 mod disk;
 mod durable;
 mod error;
 mod export;
-mod held;
+pub(crate) mod json_line;
 mod key;
-pub(crate) mod line;
 mod lock;
 mod record;
 mod recovery;
 mod simulated;
 mod staged;
-mod tail;
 mod transaction;
+mod wal;
 mod writer;
 
+pub use cache::RecordCache;
+pub use cache::RecordCache as Held; // TEMP
 pub use copy::Copy;
 pub use error::StoreError;
-pub use held::Held;
 pub use key::{Key, Kind, Prefix, number};
 pub use record::Revision;
 pub(crate) use recovery::GAP;
 pub use simulated::{Half, SimulatedDisk, Written};
 pub use transaction::{AuditRecord, Condition, Transaction};
 
-use crate::meters::METERS;
+use crate::instruments::INSTRUMENTS;
 use durable::Durable;
 use record::{Record, Records};
-use recovery::Places;
+use recovery::Paths;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -49,7 +50,7 @@ use writer::{Backend, Job, Memory};
 
 /// The capacity of the writer's queue. Further callers wait, which bounds memory when the disk stalls.
 const QUEUE: usize = 4096;
-/// Nobody would read more.
+/// Further notices are dropped, to keep the status readable.
 const MAX_NOTICES: usize = 20;
 /// The number of audit entries kept. The oldest are deleted first.
 pub const AUDIT_KEPT: usize = 20_000;
@@ -94,9 +95,9 @@ impl Store {
     /// Opens or creates the store and locks its directory. A corrupt database is restored from the newest export, and [`Store::notices`]
     /// reports that.
     pub fn open(folder: &Path) -> Result<Self, StoreError> {
-        let places = Places::new(folder);
-        let opened = recovery::open(&places)?;
-        let (durable, records, notices) = Durable::new(places, opened);
+        let paths = Paths::new(folder);
+        let opened = recovery::open(&paths)?;
+        let (durable, records, notices) = Durable::new(paths, opened);
         Ok(Store::start(durable, records, notices))
     }
 
@@ -257,7 +258,7 @@ impl Store {
             .map_err(|_| StoreError::Closed)?;
         Ok(async move {
             let result = written(answer).await;
-            METERS.committed(begun.elapsed());
+            INSTRUMENTS.committed(begun.elapsed());
             result
         })
     }

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Only an image archive can list several architectures.
-const BETWEEN: &str = ", ";
+const SEPARATOR: &str = ", ";
 /// The position of `e_machine` in an ELF header.
-const MACHINE: Range<usize> = 18..20;
+const E_MACHINE: Range<usize> = 18..20;
 /// The number of bytes needed to detect a binary's architecture.
-pub const HEADER: usize = MACHINE.end;
+pub const HEADER: usize = E_MACHINE.end;
 
 /// Whether a machine can use the artifact. An unknown architecture matches any, because earlier releases did not record one for binaries
 /// and images.
@@ -18,7 +18,9 @@ pub fn suits(artifact: &ArtifactRef, architecture: &str) -> bool {
     let own = artifact.architecture.as_str();
     wanted.is_empty()
         || own.is_empty()
-        || own.split(BETWEEN).any(|one| one == "all" || one == wanted)
+        || own
+            .split(SEPARATOR)
+            .any(|one| one == "all" || one == wanted)
 }
 
 /// Translates a kernel architecture name to Debian's.
@@ -33,7 +35,7 @@ fn debian(name: &str) -> &str {
 /// The architecture of an ELF binary, or empty if it is unknown.
 pub fn of_program(header: &[u8]) -> String {
     // Both architectures are little-endian.
-    let name = match header.get(MACHINE) {
+    let name = match header.get(E_MACHINE) {
         Some([62, 0]) => "amd64",
         Some([183, 0]) => "arm64",
         Some(_) | None => "",
@@ -42,7 +44,7 @@ pub fn of_program(header: &[u8]) -> String {
 }
 
 pub fn of_images(all: BTreeSet<String>) -> String {
-    Vec::from_iter(all).join(BETWEEN)
+    Vec::from_iter(all).join(SEPARATOR)
 }
 
 #[cfg(test)]
@@ -50,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_machine_gets_its_own_and_what_says_nothing() {
+    fn artifacts_match_their_architecture_or_any_if_unknown() {
         for (artifact, machine, expected) in [
             ("amd64", "amd64", true),
             ("amd64", "x86_64", true),

@@ -10,7 +10,7 @@ use std::io::Read;
 use std::path::Path;
 use std::process::Command;
 
-const BLOCK: usize = 1024 * 1024;
+const BLOCK_BYTES: usize = 1024 * 1024;
 const ELF: [u8; 4] = *b"\x7fELF";
 
 /// Blocks while it reads the whole file to compute the digest.
@@ -37,7 +37,7 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     if ends(&[".deb"]) {
         package(path, base)
     } else if ends(&[".tar", ".tar.gz", ".tgz"]) {
-        let images = images::look(path)?;
+        let images = images::inspect(path)?;
         Ok(ArtifactRef {
             images: images.tags.into_iter().collect(),
             architecture: architecture::of_images(images.architectures),
@@ -64,7 +64,7 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
 }
 
 /// A binary that prints no version within this time is broken or built for another architecture.
-const TELL_SECONDS: &str = "10";
+const VERSION_TIMEOUT_SECONDS: &str = "10";
 
 /// Runs a Kubernetes binary to get its version, because nothing else distinguishes the files of two releases.
 fn program_version(path: &Path, name: &str) -> String {
@@ -77,13 +77,14 @@ fn program_version(path: &Path, name: &str) -> String {
     let Ok(path) = path.canonicalize() else {
         return String::new();
     };
-    let said = Command::new("timeout")
-        .arg(TELL_SECONDS)
+    let output = Command::new("timeout")
+        .arg(VERSION_TIMEOUT_SECONDS)
         .arg(path)
         .args(arguments)
         .output();
-    said.ok()
-        .and_then(|said| version_in(&String::from_utf8_lossy(&said.stdout)))
+    output
+        .ok()
+        .and_then(|output| version_in(&String::from_utf8_lossy(&output.stdout)))
         .unwrap_or_default()
 }
 
@@ -107,7 +108,7 @@ fn digest(path: &Path) -> Result<(String, u64, Vec<u8>), Problem> {
     let fail = |error: std::io::Error| crate::files::problem("read", path, &error);
     let mut file = File::open(path).map_err(fail)?;
     let mut hash = Sha256::new();
-    let mut block = vec![0; BLOCK];
+    let mut block = vec![0; BLOCK_BYTES];
     let mut start = Vec::with_capacity(HEADER);
     let mut size = 0_u64;
     loop {
@@ -148,8 +149,8 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
         .output()
         .map_err(|error| fail(format!("cannot start dpkg-deb: {error}")))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(fail(said.trim().to_owned()));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(fail(stderr.trim().to_owned()));
     }
     let fields = control_fields(&String::from_utf8_lossy(&output.stdout));
     let get = |name: &str| fields.get(name).cloned().unwrap_or_default();
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_say_their_machine() {
+    fn the_architecture_is_read_from_the_elf_header() {
         let folder = tempfile::tempdir().unwrap();
         // The start of a 64-bit little-endian ELF header.
         let header = |machine: u8| {
@@ -254,8 +255,8 @@ mod tests {
     }
 
     #[test]
-    fn versions_as_programs_say_them() {
-        for (said, version) in [
+    fn versions_are_parsed_from_program_output() {
+        for (output, version) in [
             ("v1.33.13\n", Some("1.33.13")),
             ("Kubernetes v1.33.13\n", Some("1.33.13")),
             (
@@ -264,7 +265,7 @@ mod tests {
             ),
             ("very sorry\n", None),
         ] {
-            assert_eq!(version_in(said).as_deref(), version, "{said}");
+            assert_eq!(version_in(output).as_deref(), version, "{output}");
         }
     }
 

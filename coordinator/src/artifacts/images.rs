@@ -15,7 +15,7 @@ const MAX_INDEX: u64 = 4 * 1024 * 1024;
 /// Far more than a real archive has, because each layer is a single file.
 const MAX_ENTRIES: usize = 100_000;
 /// The architecture of attestation manifests, which are not runnable images.
-const NO_MACHINE: &str = "unknown";
+const NO_ARCHITECTURE: &str = "unknown";
 
 #[derive(Debug, Default)]
 pub struct Images {
@@ -24,7 +24,7 @@ pub struct Images {
     pub architectures: BTreeSet<String>,
 }
 
-pub fn look(path: &Path) -> Result<Images, Problem> {
+pub fn inspect(path: &Path) -> Result<Images, Problem> {
     let fail = |cause: String| {
         Problem::new("invalid-artifact", "the file is not an image archive")
             .at(path.display().to_string())
@@ -58,8 +58,8 @@ fn read(archive: impl Read) -> Result<Images, String> {
         }
         let entry = entry.map_err(|error| error.to_string())?;
         let name = entry.path_bytes().into_owned();
-        let docker = bare(&name, b"manifest.json");
-        let oci = bare(&name, b"index.json");
+        let docker = is_top_level(&name, b"manifest.json");
+        let oci = is_top_level(&name, b"index.json");
         // Image configurations are stored among the layers, which are usually larger and are not JSON.
         if !docker && !oci && entry.size() > MAX_INDEX {
             continue;
@@ -79,7 +79,7 @@ fn read(archive: impl Read) -> Result<Images, String> {
 }
 
 /// Whether the entry is the `expected` file at the top level of the archive.
-fn bare(name: &[u8], expected: &[u8]) -> bool {
+fn is_top_level(name: &[u8], expected: &[u8]) -> bool {
     name == expected || name.strip_prefix(b"./") == Some(expected)
 }
 
@@ -111,7 +111,7 @@ struct Configuration {
 
 fn architecture(text: &[u8]) -> Option<String> {
     let image: Configuration = serde_json::from_slice(text).ok()?;
-    (image.architecture != NO_MACHINE).then_some(image.architecture)
+    (image.architecture != NO_ARCHITECTURE).then_some(image.architecture)
 }
 
 fn docker_tags(text: &[u8]) -> Result<Vec<String>, String> {
@@ -166,7 +166,7 @@ mod tests {
     fn read_bytes(bytes: &[u8]) -> Result<Images, Problem> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), bytes).unwrap();
-        look(file.path())
+        inspect(file.path())
     }
 
     const DOCKER: &str =
@@ -175,7 +175,7 @@ mod tests {
         "org.opencontainers.image.ref.name":"3.5.21-0"}},{"annotations":{"org.opencontainers.image.ref.name":"latest"}}]}"#;
 
     #[test]
-    fn both_forms_plain_and_zipped() {
+    fn docker_and_oci_archives_are_read_plain_and_gzipped() {
         let plain = archive(&[
             ("blobs/x", "layer"),
             ("./manifest.json", DOCKER),
@@ -198,10 +198,10 @@ mod tests {
 
     /// The path does not matter: Docker and containerd name the configuration differently, and the index comes last.
     #[test]
-    fn machines_are_those_of_the_images_own_configurations() {
+    fn architectures_come_from_the_image_configurations() {
         const AMD64: &str = r#"{"architecture":"amd64","os":"linux","rootfs":{"type":"layers"}}"#;
         const ARM64: &str = r#"{"architecture":"arm64","os":"linux","rootfs":{"type":"layers"}}"#;
-        const STATEMENT: &str = r#"{"architecture":"unknown","rootfs":{"type":"layers"}}"#;
+        const ATTESTATION: &str = r#"{"architecture":"unknown","rootfs":{"type":"layers"}}"#;
         // Docker's layer metadata, and an index of images that are not in the archive.
         const LAYER: &str = r#"{"id":"1","architecture":"s390x"}"#;
         const INDEX: &str = r#"{"manifests":[{"platform":{"architecture":"s390x"}}]}"#;
@@ -209,7 +209,7 @@ mod tests {
             (&[("blobs/sha256/1", AMD64)][..], "amd64"),
             (&[("1.json", ARM64)], "arm64"),
             (&[("a", ARM64), ("b", AMD64), ("c", ARM64)], "amd64, arm64"),
-            (&[("a", AMD64), ("b", STATEMENT)], "amd64"),
+            (&[("a", AMD64), ("b", ATTESTATION)], "amd64"),
             (&[("a/json", LAYER), ("b", INDEX), ("c", "layer")], ""),
         ] {
             let files: Vec<_> = files.iter().copied().chain([("index.json", OCI)]).collect();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_image_is_refused() {
+    fn an_archive_without_images_is_rejected() {
         for wrong in [
             archive(&[("readme", "x")]),
             archive(&[("manifest.json", "{")]),

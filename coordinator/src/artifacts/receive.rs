@@ -17,7 +17,7 @@ use tokio_stream::{Stream, StreamExt};
 /// Disk space that uploads must leave free for the store and the system.
 const RESERVE: u64 = 256 * 1024 * 1024;
 /// An upload that sends nothing for this long is aborted to free its permit.
-const STALLED: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The file name limit of common file systems.
 const MAX_NAME: usize = 255;
 /// Limits on the other header fields.
@@ -49,7 +49,7 @@ impl Artifacts {
             }
             return Ok(Upload::AlreadyThere);
         }
-        let _slot = self.uploads.try_acquire().map_err(|_| {
+        let _permit = self.uploads.try_acquire().map_err(|_| {
             Problem::new("exhausted-uploads", "too many concurrent uploads")
                 .next("try again when another upload has finished")
         })?;
@@ -111,35 +111,41 @@ async fn fill(
     let fail = |error: std::io::Error| file_problem("write", incoming.path(), &error);
     let mut hash = Sha256::new();
     let mut size = 0_u64;
-    while let Some(chunk) = timeout(STALLED, chunks.next())
+    while let Some(chunk) = timeout(STALL_TIMEOUT, chunks.next())
         .await
         .map_err(|_| stalled())?
     {
         let chunk = chunk?;
         size += chunk.len() as u64;
         if size > header.size {
-            return Err(differs("the upload is larger than its declared size"));
+            return Err(content_mismatch(
+                "the upload is larger than its declared size",
+            ));
         }
         hash.update(&chunk);
         file.write_all(&chunk).await.map_err(fail)?;
     }
     file.flush().await.map_err(fail)?;
     if size != header.size {
-        return Err(differs("the upload is smaller than its declared size"));
+        return Err(content_mismatch(
+            "the upload is smaller than its declared size",
+        ));
     }
     if header.digest != format!("sha256:{}", hex::encode(hash.finalize())) {
-        return Err(differs("the content does not match its declared digest"));
+        return Err(content_mismatch(
+            "the content does not match its declared digest",
+        ));
     }
     Ok(incoming)
 }
 
 fn stalled() -> Problem {
     Problem::new("timeout-upload", "the upload stalled")
-        .because(format!("no data arrived for {} s", STALLED.as_secs()))
+        .because(format!("no data arrived for {} s", STALL_TIMEOUT.as_secs()))
         .next("check the network, then add the file again")
 }
 
-fn differs(cause: &str) -> Problem {
+fn content_mismatch(cause: &str) -> Problem {
     Problem::new(
         "invalid-content",
         "the uploaded content does not match its header",

@@ -38,7 +38,7 @@ fn files(artifacts: &Artifacts) -> usize {
 }
 
 #[tokio::test]
-async fn comes_back_from_any_offset() {
+async fn an_upload_can_be_read_from_any_offset() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
     let (a, b) = CONTENT.split_at(5);
@@ -70,7 +70,7 @@ async fn comes_back_from_any_offset() {
 }
 
 #[tokio::test]
-async fn other_content_leaves_nothing_behind() {
+async fn mismatched_content_leaves_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
     let wrong: [&[&'static [u8]]; 4] = [
@@ -91,7 +91,7 @@ async fn other_content_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn headers_that_are_refused() {
+async fn invalid_headers_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
     let changes: [fn(&mut ArtifactRef); 9] = [
@@ -150,14 +150,14 @@ async fn an_interrupted_upload_is_cleared_at_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upload_that_stands_still_gives_up_its_slot() {
+async fn a_stalled_upload_releases_its_permit() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
-    let standing = || -> Chunks<'static> {
+    let stalled = || -> Chunks<'static> {
         let first = tokio_stream::iter([Ok(Bytes::from_static(&CONTENT[..4]))]);
         Box::pin(first.chain(tokio_stream::pending()))
     };
-    let upload = || artifacts.receive("a", header(), standing());
+    let upload = || artifacts.receive("a", header(), stalled());
     let fifth = async {
         // Wait until the other uploads hold all permits.
         while files(&artifacts) < 4 {

@@ -9,14 +9,14 @@
 
 use super::Place;
 use crate::clock;
-use crate::store::{Copy, Revision, line};
+use crate::store::{Copy, Revision, json_line};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::io::{BufRead, Read, Write};
 
 /// The format version. This release reads no other.
-const FORM: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 const MAGIC: &str = "quorate backup ";
 const WARNING: &str = ": holds private keys, keep it as safe as those\n";
 const DIGEST: &str = "sha256 ";
@@ -63,9 +63,9 @@ pub fn write(place: Place, copy: &Copy, to: impl Write) -> Result<(), Problem> {
         records: copy.len(),
         place,
     };
-    let header = line::encode(&header)
+    let header = json_line::encode(&header)
         .map_err(|error| Problem::new("backup-unwritable", error.to_string()))?;
-    out.write_all(format!("{MAGIC}{FORM}{WARNING}").as_bytes())
+    out.write_all(format!("{MAGIC}{FORMAT_VERSION}{WARNING}").as_bytes())
         .map_err(fail)?;
     out.write_all(header.as_bytes()).map_err(fail)?;
     for line in copy.lines() {
@@ -85,9 +85,9 @@ pub fn read(from: impl BufRead) -> Result<Backup, Problem> {
         hash: Sha256::new(),
         number: 0,
     };
-    check_form(&lines.next()?)?;
+    check_format(&lines.next()?)?;
     let first = lines.next()?;
-    let header: Header = line::decode(&first).ok_or_else(|| lines.damaged())?;
+    let header: Header = json_line::decode(&first).ok_or_else(|| lines.damaged())?;
     let mut records = Copy::at(header.revision);
     for _ in 0..header.records {
         let text = lines.next()?;
@@ -109,16 +109,16 @@ pub fn read(from: impl BufRead) -> Result<Backup, Problem> {
     })
 }
 
-fn check_form(first: &str) -> Result<(), Problem> {
+fn check_format(first: &str) -> Result<(), Problem> {
     let form = first
         .strip_prefix(MAGIC)
         .and_then(|rest| rest.strip_suffix(WARNING))
         .and_then(|form| form.parse::<u32>().ok());
     match form {
-        Some(FORM) => Ok(()),
+        Some(FORMAT_VERSION) => Ok(()),
         Some(other) => Err(Problem::new(
             "backup-version",
-            format!("the backup has format version {other}, but this version of quorate reads only version {FORM}"),
+            format!("the backup has format version {other}, but this version of quorate reads only version {FORMAT_VERSION}"),
         )
         .because("it was written by another version of quorate")
         .next("install the version of quorate that wrote it, restore, then upgrade")),
@@ -186,7 +186,7 @@ mod tests {
     use crate::serve::Config;
     use crate::store::{Key, Store, Transaction};
 
-    async fn made() -> Vec<u8> {
+    async fn backup_bytes() -> Vec<u8> {
         let store = Store::in_memory();
         for number in 0..5_u32 {
             let put = Transaction::new().put(Key::node(&format!("n{number}")), &number);
@@ -211,8 +211,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn comes_back_whole_and_says_what_it_holds() {
-        let bytes = made().await;
+    async fn a_backup_round_trips() {
+        let bytes = backup_bytes().await;
         assert!(bytes.starts_with(b"quorate backup 1: holds private keys"));
         let backup = read(bytes.as_slice()).unwrap();
         assert_eq!((backup.records.len(), backup.records.revision().0), (5, 5));
@@ -222,8 +222,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_cut_short_is_refused_wherever_it_ends() {
-        let bytes = made().await;
+    async fn a_truncated_backup_is_rejected() {
+        let bytes = backup_bytes().await;
         for end in 0..bytes.len() {
             assert_ne!(code(&bytes[..end]), "whole", "{end}");
         }
@@ -233,7 +233,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_flipped_bit_is_noticed() {
-        let bytes = made().await;
+        let bytes = backup_bytes().await;
         for at in 0..bytes.len() {
             for bit in 0..8 {
                 let mut wrong = bytes.clone();
@@ -244,8 +244,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_that_are_whole_and_in_the_wrong_place_are_noticed() {
-        let text = String::from_utf8(made().await).unwrap();
+    async fn missing_duplicated_and_reordered_lines_are_detected() {
+        let text = String::from_utf8(backup_bytes().await).unwrap();
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
         let mut gone = lines.clone();
         gone.remove(3);
@@ -259,8 +259,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_form_is_told_from_damage() {
-        let text = String::from_utf8(made().await).unwrap();
+    async fn another_format_version_is_not_reported_as_corruption() {
+        let text = String::from_utf8(backup_bytes().await).unwrap();
         let later = text.replacen("backup 1:", "backup 2:", 1);
         assert_eq!(code(later.as_bytes()), "backup-version");
         assert_eq!(code(b"a: yaml file\n"), "backup-unreadable");

@@ -1,17 +1,17 @@
 //! Restores a coordinator from a backup. The configuration is written last, so an interrupted restore is recognizable and can be run again.
 
 use super::{Backup, check};
-use crate::authority::{Files, TokenRecord};
+use crate::auth::{Files, TokenRecord};
 use crate::cli::context::Context;
 use crate::clock;
 use crate::engine::records::{
     ClusterRecord, IsolationRecord, OperationRecord, OperationState, SlotRecord,
 };
+use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem, write_atomic};
-use crate::init::{as_owner, config_for, config_text, first_admin, hand_over};
+use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admin};
 use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
-use crate::tenure::{machine, restored_key, superseded_key};
 use quorate_planner::facts::ChangeKind;
 use quorate_planner::shutdown::Wanted;
 use quorate_proto::v1::{ArtifactRef, Problem};
@@ -62,12 +62,12 @@ pub async fn restore(wanted: Restoring<'_>) -> Result<RestoreReport, Problem> {
     let present = present(&wanted)?;
     make_folder(wanted.state_dir, 0o700)?;
     make_folder(wanted.config_dir, 0o755)?;
-    let moved = make_room(wanted.state_dir, present).await?;
+    let moved = move_existing_aside(wanted.state_dir, present).await?;
     let state = put_state(&config, &backup);
-    let (renewed, context, pin) = as_owner(wanted.state_dir, state).await?;
+    let (invalidated, context, pin) = as_owner(wanted.state_dir, state).await?;
     let context_path = wanted.config_dir.join("context.yaml");
     write_atomic(&context_path, context.to_file_text().as_bytes(), 0o600)?;
-    let owner = hand_over(wanted.state_dir)?;
+    let owner = chown_to_daemon(wanted.state_dir)?;
     let config_path = wanted.config_dir.join("coordinator.yaml");
     write_atomic(&config_path, config_text(&config)?.as_bytes(), 0o644)?;
     Ok(RestoreReport {
@@ -79,12 +79,12 @@ pub async fn restore(wanted: Restoring<'_>) -> Result<RestoreReport, Problem> {
         owner,
         addresses: config.advertised().cloned().collect(),
         pin,
-        clusters: renewed.clusters,
+        clusters: invalidated.clusters,
         moved,
-        missing: renewed.missing,
-        tokens: renewed.tokens,
-        operations: renewed.operations,
-        stopped: renewed.stopped,
+        missing: invalidated.missing,
+        tokens: invalidated.tokens,
+        operations: invalidated.operations,
+        stopped: invalidated.stopped,
     })
 }
 
@@ -121,8 +121,11 @@ fn present(wanted: &Restoring<'_>) -> Result<Vec<PathBuf>, Problem> {
 }
 
 /// Moves existing state aside and returns the new paths.
-async fn make_room(state_dir: &Path, present: Vec<PathBuf>) -> Result<Vec<PathBuf>, Problem> {
-    let word = format!("before-restore-{}", clock::unix_ms());
+async fn move_existing_aside(
+    state_dir: &Path,
+    present: Vec<PathBuf>,
+) -> Result<Vec<PathBuf>, Problem> {
+    let suffix = format!("before-restore-{}", clock::unix_ms());
     let is_state = |path: &PathBuf| path.parent() == Some(state_dir);
     let (state, config): (Vec<_>, Vec<_>) = present.into_iter().partition(is_state);
     let work = async {
@@ -133,16 +136,16 @@ async fn make_room(state_dir: &Path, present: Vec<PathBuf>) -> Result<Vec<PathBu
                 Problem::from(error).next("systemctl stop quorate-coordinator, then restore again")
             })?;
         }
-        move_all(&state, state_dir, &word)
+        move_all(&state, state_dir, &suffix)
     };
     let mut moved = as_owner(state_dir, work).await?;
-    moved.extend(move_all(&config, state_dir, &word)?);
+    moved.extend(move_all(&config, state_dir, &suffix)?);
     Ok(moved)
 }
 
-fn move_all(paths: &[PathBuf], state_dir: &Path, word: &str) -> Result<Vec<PathBuf>, Problem> {
+fn move_all(paths: &[PathBuf], state_dir: &Path, suffix: &str) -> Result<Vec<PathBuf>, Problem> {
     let move_one = |path: &PathBuf| {
-        let to = aside(path, state_dir, word)?;
+        let to = aside(path, state_dir, suffix)?;
         std::fs::rename(path, &to).map_err(|error| problem("move", path, &error))?;
         Ok(to)
     };
@@ -150,15 +153,15 @@ fn move_all(paths: &[PathBuf], state_dir: &Path, word: &str) -> Result<Vec<PathB
 }
 
 /// State moves into one subdirectory. Configuration files are renamed in place.
-fn aside(path: &Path, state_dir: &Path, word: &str) -> Result<PathBuf, Problem> {
+fn aside(path: &Path, state_dir: &Path, suffix: &str) -> Result<PathBuf, Problem> {
     let name = path.file_name().unwrap_or_default();
     if path.parent() == Some(state_dir) {
-        let folder = state_dir.join(word);
+        let folder = state_dir.join(suffix);
         make_folder(&folder, 0o700)?;
         return Ok(folder.join(name));
     }
     let mut name = name.to_owned();
-    name.push(format!(".{word}"));
+    name.push(format!(".{suffix}"));
     Ok(path.with_file_name(name))
 }
 
@@ -166,18 +169,18 @@ fn aside(path: &Path, state_dir: &Path, word: &str) -> Result<PathBuf, Problem> 
 async fn put_state(
     config: &Config,
     backup: &Backup,
-) -> Result<(Renewed, Context, String), Problem> {
+) -> Result<(Invalidated, Context, String), Problem> {
     let place = &backup.place;
     Files::new(&config.state_dir).write_ca(&place.ca_cert_pem, &place.ca_key_pem())?;
     let folder = config.state_dir.join("store");
     Store::create(&folder, &backup.records)?;
     let store = Store::open(&folder)?;
-    let renewed = renew(&store, &config.state_dir, backup).await?;
+    let invalidated = invalidate_stale(&store, &config.state_dir, backup).await?;
     let (context, pin) = first_admin(config, store, WHO).await?;
-    Ok((renewed, context, pin))
+    Ok((invalidated, context, pin))
 }
 
-struct Renewed {
+struct Invalidated {
     clusters: Vec<String>,
     missing: Vec<String>,
     tokens: usize,
@@ -186,7 +189,11 @@ struct Renewed {
 }
 
 /// Invalidates the records that may have become stale since the backup.
-async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renewed, Problem> {
+async fn invalidate_stale(
+    store: &Store,
+    state_dir: &Path,
+    backup: &Backup,
+) -> Result<Invalidated, Problem> {
     let before: u64 = store.read(&restored_key())?.unwrap_or_default();
     let now = u64::try_from(clock::unix()).unwrap_or_default();
     let restored = now.max(before.saturating_add(1));
@@ -195,8 +202,8 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
         clock::rfc3339(backup.made_unix_ms),
         backup.host
     );
-    let forgotten = forget(store, now.saturating_mul(1_000))?;
-    let mut change = forgotten
+    let discarded = forget(store, now.saturating_mul(1_000))?;
+    let mut change = discarded
         .change
         .put(restored_key(), &restored)
         .delete(superseded_key())
@@ -213,23 +220,23 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
     }
     let mut missing = Vec::new();
     for (digest, artifact) in store.scan::<ArtifactRef>(&Prefix::all(Kind::Artifact))? {
-        if !is_there(state_dir, &artifact) {
+        if !file_exists(state_dir, &artifact) {
             change = change.delete(Key::artifact(&digest));
             missing.push(artifact.name);
         }
     }
     store.commit(change).await?;
-    Ok(Renewed {
-        clusters: forgotten.clusters,
+    Ok(Invalidated {
+        clusters: discarded.clusters,
         missing,
         tokens,
-        operations: forgotten.operations,
-        stopped: forgotten.stopped,
+        operations: discarded.operations,
+        stopped: discarded.stopped,
     })
 }
 
 /// The transaction that discards the work in progress at the time of the backup, and a summary of it.
-pub struct Forgotten {
+pub struct Discarded {
     pub change: Transaction,
     clusters: Vec<String>,
     operations: usize,
@@ -237,17 +244,17 @@ pub struct Forgotten {
 }
 
 /// Discards all work in progress. Running operations are marked as failed, so that waiting clients start them again.
-pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
+pub fn forget(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
     // Agents may have executed these orders long ago and no longer remember them.
     let mut change = Transaction::new().delete_all(Prefix::all(Kind::Order));
     let mut clusters = Vec::new();
     let mut stopped = Vec::new();
     for (_, cluster) in store.scan::<ClusterRecord>(&Prefix::all(Kind::Cluster))? {
-        let word = cluster.shutdown.as_ref().map(|it| it.wanted);
-        if word == Some(Wanted::Stopped) {
+        let desired = cluster.shutdown.as_ref().map(|it| it.wanted);
+        if desired == Some(Wanted::Stopped) {
             stopped.push(cluster.name.clone());
         }
-        let cluster = outranking(cluster);
+        let cluster = reset_cluster(cluster);
         clusters.push(cluster.name.clone());
         change = change.put(Key::cluster(&cluster.name), &cluster);
     }
@@ -260,13 +267,13 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
     let mut operations = 0;
     for (id, mut operation) in store.scan::<OperationRecord>(&Prefix::all(Kind::Operation))? {
         if operation.finished_ms == 0 {
-            operation.problem = Some(given_up(&operation.cluster));
+            operation.problem = Some(aborted_by_restore(&operation.cluster));
             let ended = operation.ended(OperationState::Failed, now_ms);
             operations += 1;
             change = change.put(Key::operation(&id), &ended);
         }
     }
-    Ok(Forgotten {
+    Ok(Discarded {
         change,
         clusters,
         operations,
@@ -277,7 +284,7 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
 /// Resets a cluster record so that it takes precedence over anything another coordinator has done since the backup. Pending requests and
 /// cleanups are dropped: repeating them could stop a cluster that has since been started, force a new quorum on a healthy cluster, or reset
 /// a machine that is now a voter.
-fn outranking(cluster: ClusterRecord) -> ClusterRecord {
+fn reset_cluster(cluster: ClusterRecord) -> ClusterRecord {
     let unsure = cluster.spec.members().filter(|_| !cluster.formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
@@ -300,7 +307,7 @@ fn outranking(cluster: ClusterRecord) -> ClusterRecord {
     }
 }
 
-fn given_up(cluster: &str) -> Problem {
+fn aborted_by_restore(cluster: &str) -> Problem {
     let what = "the coordinator was restored from a backup taken during this operation";
     Problem::new("operation-restored", what)
         .at(cluster)
@@ -309,7 +316,7 @@ fn given_up(cluster: &str) -> Problem {
         ))
 }
 
-fn is_there(state_dir: &Path, artifact: &ArtifactRef) -> bool {
+fn file_exists(state_dir: &Path, artifact: &ArtifactRef) -> bool {
     let hex = artifact.digest.trim_start_matches("sha256:");
     let file = std::fs::metadata(state_dir.join("artifacts").join(hex));
     file.is_ok_and(|file| file.len() == artifact.size)

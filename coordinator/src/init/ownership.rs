@@ -15,15 +15,15 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-pub(super) fn give(folder: &Path, to: &User) -> Result<(), Problem> {
+pub(super) fn chown_tree(folder: &Path, to: &User) -> Result<(), Problem> {
     // Only root can write to the parent directory, so a link here is safe to follow.
     let opened =
         File::open(folder).map_err(|error| problem("change the owner of", folder, &error))?;
-    give_opened(opened, folder, to)
+    chown_opened(opened, folder, to)
 }
 
 /// Changes a directory after its contents, so that nobody else can modify root's entries in the meantime.
-fn give_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
+fn chown_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
     let fail = |error: io::Error| problem("change the owner of", path, &error);
     let (uid, gid) = (to.uid.as_raw(), to.gid.as_raw());
     let found = opened.metadata().map_err(fail)?;
@@ -41,18 +41,18 @@ fn give_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
         .map_err(|errno| fail(errno.into()))?;
     for name in names {
         if !matches!(name.to_bytes(), b"." | b"..") {
-            give_entry(&folder, &name, path, to)?;
+            chown_entry(&folder, &name, path, to)?;
         }
     }
     fchown(&folder, Some(uid), Some(gid)).map_err(fail)
 }
 
-fn give_entry(folder: &Dir, name: &CStr, path: &Path, to: &User) -> Result<(), Problem> {
+fn chown_entry(folder: &Dir, name: &CStr, path: &Path, to: &User) -> Result<(), Problem> {
     let path = path.join(OsStr::from_bytes(name.to_bytes()));
     // O_NONBLOCK keeps a FIFO or device from blocking the open.
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     match openat(folder, name, flags, Mode::empty()) {
-        Ok(opened) => give_opened(opened.into(), &path, to),
+        Ok(opened) => chown_opened(opened.into(), &path, to),
         // Skip symbolic links, whose targets may be outside the tree.
         Err(Errno::ELOOP) => Ok(()),
         Err(errno) => Err(problem("change the owner of", &path, &errno.into())),
@@ -81,7 +81,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn what_leads_out_of_the_folder_is_not_given() {
+    fn links_out_of_the_directory_are_not_followed() {
         let nobody = User::from_name("nobody").unwrap().unwrap();
         let place = tempfile::tempdir().unwrap();
         let (state, outside) = (place.path().join("state"), place.path().join("shadow"));
@@ -92,17 +92,17 @@ mod tests {
         // Simulate a file that was replaced by a link after it was listed.
         symlink(&outside, state.join("link")).unwrap();
         let folder = Dir::open(&state, OFlag::empty(), Mode::empty()).unwrap();
-        give_entry(&folder, c"link", &state, &nobody).unwrap();
+        chown_entry(&folder, c"link", &state, &nobody).unwrap();
 
         hard_link(&outside, &second).unwrap();
         let folder = Dir::open(&state.join("store"), OFlag::empty(), Mode::empty()).unwrap();
-        let refused = give_entry(&folder, c"second", &state, &nobody).unwrap_err();
+        let refused = chown_entry(&folder, c"second", &state, &nobody).unwrap_err();
         assert_eq!(refused.code, "file-linked");
         remove_file(&second).unwrap();
 
         // Only root can change the owner of a file.
         if geteuid().is_root() {
-            give(&state, &nobody).unwrap();
+            chown_tree(&state, &nobody).unwrap();
             for given in [&state, &own] {
                 assert_eq!(metadata(given).unwrap().uid(), nobody.uid.as_raw());
             }

@@ -2,9 +2,9 @@
 
 use super::process;
 use crate::engine::homes::Homes;
-use crate::meters::METERS;
+use crate::instruments::INSTRUMENTS;
 use crate::serve::VERSION;
-use crate::server::Parts;
+use crate::server::Components;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::info::Info;
@@ -13,17 +13,17 @@ use quorate_proto::v1::{CertificateInfo, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A control plane has about twenty certificates, plus those in user kubeconfigs.
-const CERTIFICATES_A_NODE: usize = 200;
+const CERTIFICATES_PER_NODE: usize = 200;
 /// Agents report the certificate kinds; there are about fifteen.
-const KINDS_A_CLUSTER: usize = 50;
+const KINDS_PER_CLUSTER: usize = 50;
 /// The limit on series for unreadable certificates. `quorate certificates` lists them all.
-const UNREADABLE: usize = 200;
+const MAX_UNREADABLE: usize = 200;
 /// The maximum length of a label value. Real paths are shorter.
-const LABEL: usize = 256;
+const MAX_LABEL_CHARS: usize = 256;
 
 type Labels = Vec<(&'static str, String)>;
 
-pub fn collect(parts: &Parts) -> Result<Registry, Problem> {
+pub fn collect(parts: &Components) -> Result<Registry, Problem> {
     let mut registry = Registry::default();
     let version = [("version", VERSION)];
     registry.register(
@@ -61,26 +61,26 @@ pub fn collect(parts: &Parts) -> Result<Registry, Problem> {
         "Clients that are watching the status or an operation",
         watchers,
     );
-    METERS.register(&mut registry);
+    INSTRUMENTS.register(&mut registry);
     process::register(&mut registry);
     Ok(registry)
 }
 
-fn nodes(parts: &Parts, registry: &mut Registry) -> Result<(), Problem> {
-    let mut nodes = parts.authority.nodes()?;
+fn nodes(parts: &Components, registry: &mut Registry) -> Result<(), Problem> {
+    let mut nodes = parts.auth.nodes()?;
     nodes.retain(|node| node.revoked_unix.is_none());
     let homes = parts.engine.homes();
     let mut certificates = Certificates::new(&homes);
-    for own in parts.authority.own_certificates()? {
-        certificates.end("", &format!("coordinator-{}", own.kind), own.not_after_unix);
+    for own in parts.auth.own_certificates()? {
+        certificates.add_expiry("", &format!("coordinator-{}", own.kind), own.not_after_unix);
     }
     for node in &nodes {
         // This is the issued certificate. The node also reports the one that it holds.
-        certificates.end_of(&node.name, "agent", node.certificate_expires_unix);
+        certificates.add_node_expiry(&node.name, "agent", node.certificate_expires_unix);
     }
     let (connected, reports) = parts.sessions.reports();
     for (node, report) in &reports {
-        let all = report.certificates.iter().take(CERTIFICATES_A_NODE);
+        let all = report.certificates.iter().take(CERTIFICATES_PER_NODE);
         all.for_each(|one| certificates.reported(node, one));
     }
     for (name, help, count) in [
@@ -104,7 +104,7 @@ fn nodes(parts: &Parts, registry: &mut Registry) -> Result<(), Problem> {
 struct Certificates<'a> {
     homes: &'a Homes,
     /// The earliest expiry by cluster and kind.
-    ends: BTreeMap<(String, String), i64>,
+    expiries: BTreeMap<(String, String), i64>,
     kinds: BTreeMap<String, usize>,
     /// A set, because Prometheus rejects a whole scrape that repeats a label set.
     unreadable: BTreeSet<Labels>,
@@ -114,53 +114,53 @@ impl<'a> Certificates<'a> {
     fn new(homes: &'a Homes) -> Self {
         Certificates {
             homes,
-            ends: BTreeMap::new(),
+            expiries: BTreeMap::new(),
             kinds: BTreeMap::new(),
             unreadable: BTreeSet::new(),
         }
     }
 
-    fn home(&self, node: &str) -> &'a str {
+    fn cluster_of(&self, node: &str) -> &'a str {
         self.homes.get(node).map_or("", |home| &home.cluster)
     }
 
     fn reported(&mut self, node: &str, one: &CertificateInfo) {
         // 0 means unknown.
         if one.not_after_unix != 0 {
-            self.end_of(node, &one.kind, one.not_after_unix);
+            self.add_node_expiry(node, &one.kind, one.not_after_unix);
         }
-        if one.problem.is_some() && self.unreadable.len() < UNREADABLE {
+        if one.problem.is_some() && self.unreadable.len() < MAX_UNREADABLE {
             self.unreadable.insert(vec![
-                ("cluster", short(self.home(node))),
-                ("node", short(node)),
-                ("kind", short(&one.kind)),
-                ("place", short(&one.place)),
+                ("cluster", truncate_label(self.cluster_of(node))),
+                ("node", truncate_label(node)),
+                ("kind", truncate_label(&one.kind)),
+                ("place", truncate_label(&one.place)),
             ]);
         }
     }
 
-    fn end_of(&mut self, node: &str, kind: &str, unix: i64) {
-        self.end(self.home(node), kind, unix);
+    fn add_node_expiry(&mut self, node: &str, kind: &str, unix: i64) {
+        self.add_expiry(self.cluster_of(node), kind, unix);
     }
 
-    fn end(&mut self, cluster: &str, kind: &str, unix: i64) {
-        let key = (short(cluster), short(kind));
-        if let Some(first) = self.ends.get_mut(&key) {
+    fn add_expiry(&mut self, cluster: &str, kind: &str, unix: i64) {
+        let key = (truncate_label(cluster), truncate_label(kind));
+        if let Some(first) = self.expiries.get_mut(&key) {
             *first = unix.min(*first);
             return;
         }
         let kinds = self.kinds.entry(key.0.clone()).or_default();
-        if *kinds < KINDS_A_CLUSTER {
+        if *kinds < KINDS_PER_CLUSTER {
             *kinds += 1;
-            self.ends.insert(key, unix);
+            self.expiries.insert(key, unix);
         }
     }
 
     fn register(self, registry: &mut Registry) {
-        let ends = Family::<Labels, Gauge>::default();
-        for ((cluster, kind), unix) in self.ends {
+        let expiries = Family::<Labels, Gauge>::default();
+        for ((cluster, kind), unix) in self.expiries {
             let labels = vec![("cluster", cluster), ("kind", kind)];
-            ends.get_or_create(&labels).set(unix);
+            expiries.get_or_create(&labels).set(unix);
         }
         let unreadable = Family::<Labels, Gauge>::default();
         for labels in &self.unreadable {
@@ -169,7 +169,7 @@ impl<'a> Certificates<'a> {
         registry.register(
             "quorate_certificate_expiry_timestamp_seconds",
             "Earliest expiry of the certificates of a kind, in seconds since 1970",
-            ends,
+            expiries,
         );
         registry.register(
             "quorate_certificate_unreadable",
@@ -179,8 +179,8 @@ impl<'a> Certificates<'a> {
     }
 }
 
-fn short(text: &str) -> String {
-    text.chars().take(LABEL).collect()
+fn truncate_label(text: &str) -> String {
+    text.chars().take(MAX_LABEL_CHARS).collect()
 }
 
 fn number(count: usize) -> i64 {

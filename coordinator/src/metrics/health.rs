@@ -9,9 +9,9 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Every check writes to disk, so its result is cached for this long.
-const KEPT: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 /// A disk that needs longer for a few bytes also stalls everything else.
-const LIMIT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Health {
     store: Arc<Store>,
@@ -30,13 +30,13 @@ impl Health {
     }
 
     /// Concurrent callers share one check.
-    pub async fn look(&self) -> Result<(), String> {
+    pub async fn check(&self) -> Result<(), String> {
         if self.shutdown.is_cancelled() {
             return Err("the coordinator is stopping".to_owned());
         }
         let mut last = self.last.lock().await;
         if let Some((when, verdict)) = &*last
-            && when.elapsed() < KEPT
+            && when.elapsed() < CACHE_TTL
         {
             return verdict.clone();
         }
@@ -47,12 +47,12 @@ impl Health {
 
     async fn commit(&self) -> Result<(), String> {
         let transaction = Transaction::new().put(Key::meta("health"), &clock::unix());
-        match timeout(LIMIT, self.store.commit(transaction)).await {
+        match timeout(TIMEOUT, self.store.commit(transaction)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(format!("the store does not accept changes: {error}")),
             Err(_) => Err(format!(
                 "the store has not accepted a change for {} s",
-                LIMIT.as_secs()
+                TIMEOUT.as_secs()
             )),
         }
     }
@@ -63,24 +63,24 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn follows_the_store_and_asks_it_seldom() {
+    async fn health_follows_the_store_and_is_cached() {
         let store = Arc::new(Store::in_memory());
         let shutdown = CancellationToken::new();
         let health = Health::new(Arc::clone(&store), shutdown.clone());
-        assert_eq!(health.look().await, Ok(()));
+        assert_eq!(health.check().await, Ok(()));
         let revision = store.revision();
-        assert_eq!(health.look().await, Ok(()));
+        assert_eq!(health.check().await, Ok(()));
         assert_eq!(store.revision(), revision, "the result is cached");
         store.close().await;
         tokio::time::pause();
-        tokio::time::advance(KEPT).await;
+        tokio::time::advance(CACHE_TTL).await;
         // The writer thread runs in real time, which a paused clock would overtake.
         tokio::time::resume();
-        let why = health.look().await.unwrap_err();
+        let why = health.check().await.unwrap_err();
         assert!(why.contains("the store is closed"), "{why}");
         shutdown.cancel();
         assert_eq!(
-            health.look().await.unwrap_err(),
+            health.check().await.unwrap_err(),
             "the coordinator is stopping"
         );
     }

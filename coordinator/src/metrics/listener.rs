@@ -2,7 +2,7 @@
 
 use super::collect::collect;
 use super::health::Health;
-use crate::server::Parts;
+use crate::server::Components;
 use crate::sessions::SUPERSEDED;
 use http::header::{ALLOW, CONTENT_TYPE as TYPE};
 use http::{Method, Request, Response, StatusCode};
@@ -24,24 +24,24 @@ const CONNECTIONS: usize = 16;
 /// The smallest buffer that hyper accepts. A scrape request is smaller than 1 KiB.
 const REQUEST_BYTES: usize = 8 * 1024;
 const HEADERS: usize = 32;
-const HEADER_LIMIT: Duration = Duration::from_secs(5);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lifetime of a connection. Prometheus gives up after 10 s.
-const LIMIT: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The backoff after a persistent accept error, such as too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 struct Served {
-    parts: Parts,
+    parts: Components,
     health: Health,
 }
 
-pub async fn serve(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
+pub async fn serve(parts: Components, listener: TcpListener, shutdown: CancellationToken) {
     let health = Health::new(Arc::clone(&parts.store), shutdown.clone());
     let served = Arc::new(Served { parts, health });
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         // The semaphore is never closed.
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
         let accepted = tokio::select! {
@@ -52,17 +52,17 @@ pub async fn serve(parts: Parts, listener: TcpListener, shutdown: CancellationTo
             Ok((stream, _)) => stream,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection for metrics");
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
         let served = Arc::clone(&served);
         let shutdown = shutdown.clone();
         tokio::spawn(async move {
-            let work = timeout(LIMIT, connection(stream, served));
+            let work = timeout(TIMEOUT, connection(stream, served));
             // Errors are left for the client to report.
             let _ = shutdown.run_until_cancelled(work).await;
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -74,7 +74,7 @@ async fn connection(stream: TcpStream, served: Arc<Served>) -> Result<(), hyper:
     });
     http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_LIMIT)
+        .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(REQUEST_BYTES)
         .max_headers(HEADERS)
         .keep_alive(false)
@@ -103,10 +103,10 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
         },
         // Liveness ignores the store, so that a full disk does not cause restarts.
         "/livez" => plain(StatusCode::OK, "ok\n"),
-        "/healthz" if served.parts.tenure.newer().is_some() => {
+        "/healthz" if served.parts.epoch.newer().is_some() => {
             plain(StatusCode::SERVICE_UNAVAILABLE, format!("{SUPERSEDED}\n"))
         }
-        "/healthz" => match served.health.look().await {
+        "/healthz" => match served.health.check().await {
             Ok(()) => plain(StatusCode::OK, "ok\n"),
             Err(why) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
         },
@@ -117,7 +117,7 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
     }
 }
 
-fn text(parts: &Parts) -> Result<String, Problem> {
+fn text(parts: &Components) -> Result<String, Problem> {
     let mut text = String::new();
     let encoded = encode(&mut text, &collect(parts)?);
     encoded.map_err(|_| Problem::new("metrics", "cannot encode the metrics"))?;

@@ -126,17 +126,17 @@ mod tests {
         "advertise: '[fd00::1]:7443'\nlisten: '[::]:7443'\nstate_dir: /var/lib/quorate\n";
 
     #[test]
-    fn the_enrolment_is_one_port_above() {
+    fn enrollment_defaults_to_the_next_port() {
         let config = Config::parse(FULL).unwrap();
         assert_eq!(config.enroll_listen().unwrap().to_string(), "[::]:7444");
-        let enrolment = |config: &Config| config.addresses().unwrap()[0].enroll.clone();
-        assert_eq!(enrolment(&config), "[fd00::1]:7444");
+        let enrollment = |config: &Config| config.addresses().unwrap()[0].enroll.clone();
+        assert_eq!(enrollment(&config), "[fd00::1]:7444");
         let other = format!("{FULL}enroll_listen: 10.0.0.1:9000\n");
         let config = Config::parse(&other).unwrap();
-        assert_eq!(enrolment(&config), "[fd00::1]:9000");
+        assert_eq!(enrollment(&config), "[fd00::1]:9000");
         let mapped = format!("{other}enroll_advertise: join.example:443\n");
         let config = Config::parse(&mapped).unwrap();
-        assert_eq!(enrolment(&config), "join.example:443");
+        assert_eq!(enrollment(&config), "join.example:443");
     }
 
     proptest::proptest! {
@@ -155,9 +155,9 @@ mod tests {
         let text = format!("{FULL}advertise_also: ['q.example:443', '10.0.0.5:7443']\n");
         let config = Config::parse(&text).unwrap();
         let addresses = config.addresses().unwrap();
-        let enrolments: Vec<&str> = addresses.iter().map(|it| it.enroll.as_str()).collect();
+        let enrollments: Vec<&str> = addresses.iter().map(|it| it.enroll.as_str()).collect();
         assert_eq!(
-            enrolments,
+            enrollments,
             ["[fd00::1]:7444", "q.example:7444", "10.0.0.5:7444"]
         );
         assert_eq!(addresses[1].session, "q.example:443");
@@ -168,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn metrics_are_served_where_it_says_so() {
+    fn the_metrics_address_is_optional() {
         assert_eq!(Config::parse(FULL).unwrap().metrics, None);
         let config = Config::parse(&format!("{FULL}metrics: '[::1]:9000'\n")).unwrap();
         assert_eq!(config.metrics.unwrap().to_string(), "[::1]:9000");
     }
 
     #[test]
-    fn what_is_wrong_is_refused() {
+    fn invalid_configurations_are_rejected() {
         for wrong in [
             "",
             "advertise: a",

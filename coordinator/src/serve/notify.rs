@@ -6,11 +6,11 @@ use std::sync::Arc;
 use tokio::time::{MissedTickBehavior, interval};
 
 pub fn ready() {
-    tell(&[NotifyState::Ready]);
+    notify(&[NotifyState::Ready]);
 }
 
 pub fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    notify(&[NotifyState::Stopping]);
 }
 
 /// Pings the systemd watchdog twice per period. It takes the sessions lock first, so that a deadlocked daemon is restarted.
@@ -23,11 +23,11 @@ pub async fn watchdog(sessions: Arc<Sessions>) {
     loop {
         ticks.tick().await;
         sessions.view("");
-        tell(&[NotifyState::Watchdog]);
+        notify(&[NotifyState::Watchdog]);
     }
 }
 
-fn tell(state: &[NotifyState<'_>]) {
+fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
         tracing::warn!(%error, "cannot notify systemd");
     }

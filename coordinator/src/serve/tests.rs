@@ -1,7 +1,7 @@
 //! Tests of a whole coordinator on the loopback interface, with real TLS.
 
 mod access;
-mod bench;
+mod harness;
 mod logs;
 mod metrics;
 mod nodes;

@@ -3,10 +3,10 @@
 mod fetch;
 mod session;
 
-use super::Parts;
+use super::Components;
 use super::connection::{Caller, Peer};
 use super::status::to_status;
-use crate::authority::not_enrolled;
+use crate::auth::not_enrolled;
 use crate::sessions::{Node, Outbox};
 use fetch::Fetches;
 use quorate_proto::v1::agent_server::Agent;
@@ -25,13 +25,13 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 pub struct AgentService {
-    parts: Arc<Parts>,
+    parts: Arc<Components>,
     fetches: Fetches,
     shutdown: CancellationToken,
 }
 
 impl AgentService {
-    pub fn new(parts: Parts, shutdown: CancellationToken) -> Self {
+    pub fn new(parts: Components, shutdown: CancellationToken) -> Self {
         AgentService {
             fetches: Fetches::new(Arc::clone(&parts.artifacts)),
             parts: Arc::new(parts),
@@ -44,7 +44,7 @@ impl AgentService {
         let (caller, address) = caller(request)?;
         let node = self
             .parts
-            .authority
+            .auth
             .node(&caller.identity.id)?
             .ok_or_else(not_enrolled)?;
         let node = Node {
@@ -144,7 +144,7 @@ impl Agent for AgentService {
         let (node, _) = self.node(&request).map_err(to_status)?;
         let renewed = self
             .parts
-            .authority
+            .auth
             .renew(&node.id, &request.get_ref().csr_pem)
             .await;
         renewed.map(Response::new).map_err(to_status)

@@ -2,10 +2,10 @@
 
 use super::connection::{Caller, Peer};
 use super::status::to_status;
-use crate::authority::Authority;
+use crate::auth::Auth;
 use crate::clock;
-use crate::meters;
-use crate::tenure::Tenure;
+use crate::epoch::Epoch;
+use crate::instruments;
 use quorate_pki::Role;
 use quorate_proto::v1::Problem;
 use std::pin::Pin;
@@ -27,7 +27,7 @@ pub enum Allowed {
 }
 
 /// The methods that a superseded coordinator still serves besides the read-only ones, so that its state and artifacts stay available.
-const WITHOUT_TENURE: [&str; 4] = [
+const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
     "/quorate.v1.Agent/Session",
     "/quorate.v1.Agent/FetchArtifact",
     "/quorate.v1.Operator/ListAudit",
@@ -109,8 +109,8 @@ impl Allowed {
 }
 
 /// Whether a superseded coordinator rejects the method.
-pub fn needs_tenure(path: &str, allowed: Allowed) -> bool {
-    allowed != Allowed::Readers && !WITHOUT_TENURE.contains(&path)
+pub fn needs_current_epoch(path: &str, allowed: Allowed) -> bool {
+    allowed != Allowed::Readers && !ALLOWED_WHEN_SUPERSEDED.contains(&path)
 }
 
 pub fn rule(path: &str) -> Option<Allowed> {
@@ -121,7 +121,7 @@ pub fn rule(path: &str) -> Option<Allowed> {
 }
 
 /// The error for a certificate that expired or was revoked after the connection was opened.
-fn over(caller: &Caller, code: &str, what: &str) -> Problem {
+fn stale_certificate(caller: &Caller, code: &str, what: &str) -> Problem {
     let next = match caller.identity.role {
         Role::Agent => "enroll again with a new token: quorate-agent enroll --force TOKEN",
         Role::Admin | Role::Operator | Role::Viewer | Role::Coordinator => {
@@ -134,13 +134,13 @@ fn over(caller: &Caller, code: &str, what: &str) -> Problem {
 /// The layer in front of all services of a listener.
 #[derive(Clone)]
 pub struct Authorize {
-    authority: Arc<Authority>,
-    tenure: Arc<Tenure>,
+    auth: Arc<Auth>,
+    epoch: Arc<Epoch>,
 }
 
 impl Authorize {
-    pub fn new(authority: Arc<Authority>, tenure: Arc<Tenure>) -> Self {
-        Authorize { authority, tenure }
+    pub fn new(auth: Arc<Auth>, epoch: Arc<Epoch>) -> Self {
+        Authorize { auth, epoch }
     }
 
     fn check(&self, request: &http::Request<Body>) -> Result<(), Problem> {
@@ -157,14 +157,14 @@ impl Authorize {
         if let Some(caller) = caller {
             // A connection may live on after its certificate has expired or was revoked.
             if caller.expires <= clock::now() {
-                return Err(over(
+                return Err(stale_certificate(
                     caller,
                     "unauthenticated-expired",
                     "your certificate has expired",
                 ));
             }
-            if self.authority.is_denied(&caller.identity, &caller.serial) {
-                return Err(over(
+            if self.auth.is_denied(&caller.identity, &caller.serial) {
+                return Err(stale_certificate(
                     caller,
                     "unauthenticated-revoked",
                     "your certificate was revoked",
@@ -172,8 +172,8 @@ impl Authorize {
             }
         }
         if allowed.admits(caller.map(|caller| caller.identity.role)) {
-            return match self.tenure.refusal() {
-                Some(refusal) if needs_tenure(path, allowed) => Err(refusal),
+            return match self.epoch.refusal() {
+                Some(refusal) if needs_current_epoch(path, allowed) => Err(refusal),
                 Some(_) | None => Ok(()),
             };
         }
@@ -224,7 +224,7 @@ where
             Ok(()) if request.uri().path().starts_with(OPERATOR) => {
                 let call = self.inner.call(request);
                 Box::pin(async move {
-                    let _open = meters::operator_call();
+                    let _open = instruments::operator_call();
                     call.await
                 })
             }
@@ -278,7 +278,7 @@ pub(crate) mod tests {
 
     /// Classifies the methods by name, independently of the table.
     #[test]
-    fn who_was_superseded_changes_nothing() {
+    fn a_superseded_coordinator_rejects_all_writes() {
         let changes = [
             "Enroll", "Renew", "Apply", "Create", "Revoke", "Add", "Sign", "Rotate", "RollBack",
             "Drop", "Repair", "Set", "Send", "Export", "Remove", "Recover", "Run", "Cancel",
@@ -287,7 +287,11 @@ pub(crate) mod tests {
         for path in described() {
             let method = path.rsplit('/').next().unwrap();
             let change = changes.iter().any(|word| method.starts_with(word));
-            assert_eq!(needs_tenure(&path, rule(&path).unwrap()), change, "{path}");
+            assert_eq!(
+                needs_current_epoch(&path, rule(&path).unwrap()),
+                change,
+                "{path}"
+            );
         }
     }
 

@@ -1,6 +1,6 @@
 //! An established TLS connection and the identity of its peer.
 
-use super::gate::{Gate, Pass};
+use super::limits::{Limiter, Permit};
 use quorate_pki::{Identity, Role, inspect_der};
 use quorate_proto::v1::Problem;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub address: SocketAddr,
-    /// None on the enrolment listener.
+    /// None on the enrollment listener.
     pub caller: Option<Arc<Caller>>,
 }
 
@@ -51,15 +51,15 @@ pub struct Connection {
     pub runtime: Handle,
     pub peer: Peer,
     /// The permits of the source address and, for an agent, of its node.
-    pub pass: (Pass<IpAddr>, Option<Pass<String>>),
+    pub permit: (Permit<IpAddr>, Option<Permit<String>>),
 }
 
 impl Connection {
     pub fn new(
         stream: TlsStream<TcpStream>,
         address: SocketAddr,
-        pass: Pass<IpAddr>,
-        nodes: &Gate<String>,
+        permit: Permit<IpAddr>,
+        nodes: &Limiter<String>,
     ) -> Result<Self, Problem> {
         let caller = Caller::of(&stream)?;
         let agent = caller.as_ref().filter(|it| it.identity.role == Role::Agent);
@@ -70,14 +70,16 @@ impl Connection {
                     format!("{} has too many connections", it.identity),
                 )
             };
-            nodes.enter(it.identity.id.clone()).ok_or_else(problem)
+            nodes
+                .try_acquire(it.identity.id.clone())
+                .ok_or_else(problem)
         });
-        let pass = (pass, own.transpose()?);
+        let permit = (permit, own.transpose()?);
         Ok(Connection {
             stream: Box::new(stream),
             runtime: Handle::current(),
             peer: Peer { address, caller },
-            pass,
+            permit,
         })
     }
 }

@@ -1,9 +1,9 @@
 //! The gRPC service that enrolls machines without a certificate.
 
 use super::connection::Peer;
+use super::run_to_completion;
 use super::status::to_status;
-use super::to_the_end;
-use crate::authority::Authority;
+use crate::auth::Auth;
 use crate::sessions::{NodeView, Sessions};
 use quorate_proto::v1::enrollment_server::Enrollment;
 use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
@@ -14,16 +14,13 @@ use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
 pub struct EnrollmentService {
-    authority: Arc<Authority>,
+    auth: Arc<Auth>,
     sessions: Arc<Sessions>,
 }
 
 impl EnrollmentService {
-    pub fn new(authority: Arc<Authority>, sessions: Arc<Sessions>) -> Self {
-        EnrollmentService {
-            authority,
-            sessions,
-        }
+    pub fn new(auth: Arc<Auth>, sessions: Arc<Sessions>) -> Self {
+        EnrollmentService { auth, sessions }
     }
 
     async fn admit(
@@ -34,7 +31,7 @@ impl EnrollmentService {
         let alive = |node: &NodeView| node.is_alive(Instant::now());
         let connected = self.sessions.look(&request.node_name, alive);
         let enrolled = self
-            .authority
+            .auth
             .enroll(peer.ip(), &request, connected.unwrap_or_default())
             .await?;
         if let Some(old) = &enrolled.replaced {
@@ -56,7 +53,7 @@ impl Enrollment for EnrollmentService {
     ) -> Result<Response<EnrollResponse>, Status> {
         let peer = request.extensions().get::<Peer>();
         let peer = peer.ok_or_else(|| Status::internal("no peer"))?.address;
-        let enrolled = to_the_end(self.clone().admit(peer, request.into_inner()));
+        let enrolled = run_to_completion(self.clone().admit(peer, request.into_inner()));
         enrolled.await.map(Response::new).map_err(to_status)
     }
 }

@@ -22,7 +22,7 @@ const MAX_STREAMS: u32 = 64;
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
 #[derive(Clone, Copy)]
-pub struct Terms {
+pub struct ConnectionSettings {
     /// After this time the client is sent a GOAWAY.
     pub age: Duration,
     /// The time that running calls get after the GOAWAY.
@@ -35,7 +35,7 @@ pub struct Terms {
 pub async fn serve(
     mut connections: mpsc::Receiver<Connection>,
     services: Authorized<Routes>,
-    terms: Terms,
+    settings: ConnectionSettings,
     shutdown: CancellationToken,
 ) {
     let mut builder = Builder::new(TokioExecutor::new());
@@ -43,8 +43,8 @@ pub async fn serve(
         .timer(TokioTimer::new())
         .keep_alive_interval(Duration::from_secs(KEEPALIVE_INTERVAL_SECONDS))
         .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
-        .initial_stream_window_size(terms.window)
-        .initial_connection_window_size(2 * terms.window)
+        .initial_stream_window_size(settings.window)
+        .initial_connection_window_size(2 * settings.window)
         .auto_date_header(false)
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(MAX_HEADER_BYTES);
@@ -53,32 +53,35 @@ pub async fn serve(
         // Use a child token, because every poll of a token takes its lock.
         let shutdown = shutdown.child_token();
         let runtime = connection.runtime.clone();
-        let served = one(&builder, connection, services.clone(), terms, shutdown);
+        let served = serve_connection(&builder, connection, services.clone(), settings, shutdown);
         tasks.spawn_on(served, &runtime);
     }
     tasks.close();
     tasks.wait().await;
 }
 
-fn one(
+fn serve_connection(
     builder: &Builder<TokioExecutor>,
     Connection {
-        stream, peer, pass, ..
+        stream,
+        peer,
+        permit,
+        ..
     }: Connection,
     services: Authorized<Routes>,
-    terms: Terms,
+    settings: ConnectionSettings,
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + use<> {
     let calls = Calls { services, peer };
     let mut served = Box::pin(builder.serve_connection(TokioIo::new(stream), calls));
     async move {
-        let _pass = pass;
-        match timeout(terms.age, shutdown.run_until_cancelled(&mut served)).await {
+        let _permit = permit;
+        match timeout(settings.age, shutdown.run_until_cancelled(&mut served)).await {
             Ok(Some(Ok(()))) => return,
             Ok(Some(Err(error))) => return tracing::debug!(%error, "a connection failed"),
             Ok(None) | Err(_) => served.as_mut().graceful_shutdown(),
         }
-        if timeout(terms.grace, served).await.is_err() {
+        if timeout(settings.grace, served).await.is_err() {
             tracing::debug!("closed a connection whose calls did not finish in time");
         }
     }

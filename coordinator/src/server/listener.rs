@@ -4,11 +4,12 @@
 //! cryptography runs. Operators have their own queue, limits and threads.
 
 use super::connection::Connection;
-use super::gate::{Gate, Limits, OF_A_NODE, Pass};
-use super::turns::Turns;
-use crate::authority::source;
-use crate::meters::{self, METERS, Open};
+use super::limits::{Limiter, Limits, PER_NODE, Permit};
+use super::throttle::Throttle;
+use crate::auth::source;
+use crate::instruments::{self, GaugeGuard, INSTRUMENTS};
 use quorate_pki::OPERATOR;
+use quorate_proto::v1::Problem;
 use rustls::ServerConfig;
 use rustls::server::{Accepted, Acceptor, ClientHello};
 use std::io::{Error, Write};
@@ -32,9 +33,9 @@ const READY: usize = 256;
 /// The listen backlog is large because all agents may reconnect at once.
 const BACKLOG: u32 = 4096;
 /// The backoff after a persistent accept error, such as too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Operators are few, so two concurrent handshakes are enough.
-const OPERATORS_AT_ONCE: usize = 2;
+const OPERATOR_HANDSHAKES: usize = 2;
 /// A fatal `internal_error` TLS alert, which tells the client to retry. It is sent in plain text, like everything before the ServerHello.
 const BUSY: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
@@ -59,9 +60,9 @@ pub fn accept(
 ) -> mpsc::Receiver<Connection> {
     let (ready, connections) = mpsc::channel(READY);
     tokio::spawn(async move {
-        let silent = Gate::new(limits.silent);
-        let open = Gate::new(limits.connections);
-        let door = Arc::new(Door::new(limits, config, operators, ready));
+        let silent = Limiter::new(limits.silent);
+        let open = Limiter::new(limits.connections);
+        let acceptor = Arc::new(ConnectionAcceptor::new(limits, config, operators, ready));
         loop {
             // Thousands of connections may be waiting. Yield, so that their tasks do not all run before the next order.
             tokio::task::yield_now().await;
@@ -77,112 +78,115 @@ pub fn accept(
                 ),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
             let from = source(address.ip());
-            let passes = silent.enter(from).zip(open.enter(from));
-            let Some((silent, pass)) = passes else {
-                turn_away(stream, address);
+            let permits = silent.try_acquire(from).zip(open.try_acquire(from));
+            let Some((silent, permit)) = permits else {
+                reject(stream, address);
                 continue;
             };
-            tokio::spawn(Arc::clone(&door).greet(stream, address, silent, pass));
+            tokio::spawn(Arc::clone(&acceptor).read_hello(stream, address, silent, permit));
         }
     });
     connections
 }
 
-struct Door<C> {
+struct ConnectionAcceptor<C> {
     config: C,
     agents: Lane,
     operators: Lane,
-    nodes: Gate<String>,
+    nodes: Limiter<String>,
     ready: mpsc::Sender<Connection>,
 }
 
 struct Lane {
-    waiting: Gate<IpAddr>,
-    turns: Turns,
+    waiting: Limiter<IpAddr>,
+    throttle: Throttle,
     runtime: Handle,
 }
 
 /// A client that has sent its ClientHello, with its permits.
-struct Greeted {
+struct PendingHandshake {
     hello: Accepted,
     /// Detached from any runtime, so that it can move to the runtime of its lane.
     socket: std::net::TcpStream,
     address: SocketAddr,
     begun: Instant,
-    pass: Pass<IpAddr>,
-    waiting: (Pass<IpAddr>, Open),
+    permit: Permit<IpAddr>,
+    waiting: (Permit<IpAddr>, GaugeGuard),
 }
 
-impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
+impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> ConnectionAcceptor<C> {
     fn new(limits: Limits, config: C, operators: Handle, ready: mpsc::Sender<Connection>) -> Self {
         let agents = Handle::current();
-        Door {
+        ConnectionAcceptor {
             config,
-            nodes: Gate::new(OF_A_NODE),
+            nodes: Limiter::new(PER_NODE),
             ready,
             agents: Lane {
-                waiting: Gate::new(limits.waiting),
+                waiting: Limiter::new(limits.waiting),
                 // The throttle has two queues with this many permits each.
-                turns: Turns::new(agents.metrics().num_workers().div_ceil(2)),
+                throttle: Throttle::new(agents.metrics().num_workers().div_ceil(2)),
                 runtime: agents,
             },
             operators: Lane {
-                waiting: Gate::new(limits.operators),
-                turns: Turns::new(OPERATORS_AT_ONCE),
+                waiting: Limiter::new(limits.operators),
+                throttle: Throttle::new(OPERATOR_HANDSHAKES),
                 runtime: operators,
             },
         }
     }
 
-    async fn greet(
+    async fn read_hello(
         self: Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
-        silent: Pass<IpAddr>,
-        pass: Pass<IpAddr>,
+        silent: Permit<IpAddr>,
+        permit: Permit<IpAddr>,
     ) -> Option<()> {
-        let (begun, underway) = (Instant::now(), meters::handshake());
+        let (begun, underway) = (Instant::now(), instruments::handshake());
         // Messages are small and latency matters.
         let _ = stream.set_nodelay(true);
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
-        let hello = said(timeout_at(begun + HELLO_TIMEOUT, hello).await, address)?;
+        let hello = check_outcome(timeout_at(begun + HELLO_TIMEOUT, hello).await, address)?;
         let lane = self.lane(&hello.client_hello());
-        let waiting = lane.waiting.enter(source(address.ip()));
+        let waiting = lane.waiting.try_acquire(source(address.ip()));
         drop(silent);
         let Some(waiting) = waiting else {
-            turn_away(hello.io, address);
+            reject(hello.io, address);
             return None;
         };
-        let greeted = Greeted {
+        let pending = PendingHandshake {
             hello: hello.accepted,
             socket: hello.io.into_std().ok()?,
             address,
             begun,
-            pass,
+            permit,
             waiting: (waiting, underway),
         };
-        lane.runtime.spawn(Arc::clone(&self).shake_hands(greeted));
+        lane.runtime.spawn(Arc::clone(&self).handshake(pending));
         Some(())
     }
 
-    async fn shake_hands(self: Arc<Self>, greeted: Greeted) -> Option<()> {
-        let (lane, address) = (self.lane(&greeted.hello.client_hello()), greeted.address);
+    async fn handshake(self: Arc<Self>, pending: PendingHandshake) -> Option<()> {
+        let (lane, address) = (self.lane(&pending.hello.client_hello()), pending.address);
         let handshake = async {
-            let stream = TcpStream::from_std(greeted.socket)?;
-            let hello = StartHandshake::from_parts(greeted.hello, stream);
+            let stream = TcpStream::from_std(pending.socket)?;
+            let hello = StartHandshake::from_parts(pending.hello, stream);
             hello.into_stream((self.config)()).await
         };
-        let handshake = lane.turns.run(handshake);
-        let shaken = timeout_at(greeted.begun + HANDSHAKE_TIMEOUT, handshake).await;
-        drop(greeted.waiting);
-        let stream = said(shaken, address)?;
-        let connection = Connection::new(stream, address, greeted.pass, &self.nodes)
-.inspect_err(|problem| tracing::info!(%address, %problem, "closed a connection after its handshake")).ok()?;
+        let handshake = lane.throttle.run(handshake);
+        let outcome = timeout_at(pending.begun + HANDSHAKE_TIMEOUT, handshake).await;
+        drop(pending.waiting);
+        let stream = check_outcome(outcome, address)?;
+        let connection = Connection::new(stream, address, pending.permit, &self.nodes);
+        let log = |problem: &Problem| {
+            tracing::info!(%address, %problem, "closed a connection after its handshake");
+        };
+        let connection = connection.inspect_err(log).ok()?;
         // Fails when the server has stopped.
         self.ready.send(connection).await.ok()
     }
@@ -197,16 +201,16 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
     }
 }
 
-fn said<T, E>(outcome: Result<Result<T, Error>, E>, address: SocketAddr) -> Option<T> {
+fn check_outcome<T, E>(outcome: Result<Result<T, Error>, E>, address: SocketAddr) -> Option<T> {
     match outcome {
-        Ok(Ok(said)) => Some(said),
+        Ok(Ok(value)) => Some(value),
         Ok(Err(error)) => {
-            METERS.refused("failed");
+            INSTRUMENTS.refused("failed");
             tracing::info!(%address, %error, "handshake refused");
             None
         }
         Err(_) => {
-            METERS.refused("late");
+            INSTRUMENTS.refused("late");
             tracing::info!(%address, "handshake timed out");
             None
         }
@@ -214,8 +218,8 @@ fn said<T, E>(outcome: Result<Result<T, Error>, E>, address: SocketAddr) -> Opti
 }
 
 /// The alert fits into an empty socket buffer. A client that misses it retries as after any failed connection.
-fn turn_away(stream: TcpStream, address: SocketAddr) {
-    METERS.refused("busy");
+fn reject(stream: TcpStream, address: SocketAddr) {
+    INSTRUMENTS.refused("busy");
     let _ = stream.into_std().and_then(|mut it| it.write(&BUSY));
     tracing::debug!(%address, "rejected a connection: too many connections or handshakes");
 }

@@ -11,7 +11,7 @@ mod users;
 
 use super::agent::caller;
 use super::status::to_status;
-use super::{Parts, to_the_end};
+use super::{Components, run_to_completion};
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use std::pin::Pin;
@@ -20,12 +20,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 pub struct OperatorService {
-    parts: Parts,
+    parts: Components,
     logs: logs::LogReaders,
 }
 
 impl OperatorService {
-    pub fn new(parts: Parts, shutdown: CancellationToken) -> Self {
+    pub fn new(parts: Components, shutdown: CancellationToken) -> Self {
         let logs = logs::LogReaders::new(shutdown);
         OperatorService { parts, logs }
     }
@@ -120,7 +120,7 @@ impl Operator for OperatorService {
     async fn revoke_node(&self, request: Request<RevokeNodeRequest>) -> Answer<RevokeNodeResponse> {
         let (who, request) = open(request)?;
         let parts = self.parts.clone();
-        answer(to_the_end(async move { nodes::revoke(&parts, &who, &request).await }).await)
+        answer(run_to_completion(async move { nodes::revoke(&parts, &who, &request).await }).await)
     }
 
     async fn watch_operation(
@@ -191,13 +191,13 @@ impl Operator for OperatorService {
 
     async fn create_user(&self, request: Request<CreateUserRequest>) -> Answer<CreateUserResponse> {
         let (who, request) = open(request)?;
-        answer(self.parts.authority.create_user(&who, &request).await)
+        answer(self.parts.auth.create_user(&who, &request).await)
     }
 
     async fn revoke_user(&self, request: Request<RevokeUserRequest>) -> Answer<RevokeUserResponse> {
         let (who, request) = open(request)?;
         let parts = self.parts.clone();
-        answer(to_the_end(async move { users::revoke(&parts, &who, &request).await }).await)
+        answer(run_to_completion(async move { users::revoke(&parts, &who, &request).await }).await)
     }
 
     async fn list_certificates(
@@ -235,6 +235,6 @@ impl Operator for OperatorService {
         request: Request<ShowCertificatesRequest>,
     ) -> Answer<ShowCertificatesResponse> {
         let (who, request) = open(request)?;
-        answer(users::shown_certificates(&self.parts, &who, request).await)
+        answer(users::show_certificates(&self.parts, &who, request).await)
     }
 }

@@ -163,21 +163,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comes_back_whole() {
-        let sent = Problem::new("conflict-changed", "somebody was faster")
+    fn a_problem_round_trips() {
+        let sent = Problem::new("conflict-changed", "modified concurrently")
             .at("cluster/a")
             .because("ü")
             .next("try again");
         let status = to_status(sent.clone());
         assert_eq!(
             (status.code(), status.message()),
-            (Code::Aborted, "somebody was faster")
+            (Code::Aborted, "modified concurrently")
         );
         assert_eq!(problem(&status), sent);
     }
 
     #[test]
-    fn codes_by_their_first_word() {
+    fn the_code_prefix_selects_the_grpc_code() {
         for (code, expected) in [
             ("denied-token", Code::PermissionDenied),
             ("missing-node", Code::NotFound),
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_the_transport_gets_a_next_step() {
+    fn a_transport_error_gets_a_next_step() {
         let away = problem(&Status::unavailable("connection refused"));
         assert_eq!(away.code, "unavailable-coordinator");
         assert_eq!(away.cause, "connection refused");

@@ -7,9 +7,9 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 /// Each transfer buffers a few chunks in memory.
-const AT_ONCE: usize = 8;
+const MAX_TRANSFERS: usize = 8;
 /// The number of buffered chunks. When the buffer is full, the node waits for the operator.
-const BETWEEN: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 
 pub type Sender = mpsc::Sender<Result<FileChunk, Status>>;
 pub type Receiver = mpsc::Receiver<Result<FileChunk, Status>>;
@@ -35,14 +35,14 @@ impl Transfers {
     /// Registers a transfer from this node. The caller can use the returned sender to report a failure.
     pub fn open(&self, node: &str) -> Result<(Transfer, Sender, Receiver), Problem> {
         let mut waiting = lock(&self.waiting);
-        if waiting.len() >= AT_ONCE {
+        if waiting.len() >= MAX_TRANSFERS {
             return Err(Problem::new(
                 "exhausted-transfers",
-                format!("{AT_ONCE} transfers are already running"),
+                format!("{MAX_TRANSFERS} transfers are already running"),
             )
             .next("try again when they are done"));
         }
-        let (to, receiver) = mpsc::channel(BETWEEN);
+        let (to, receiver) = mpsc::channel(BUFFERED_CHUNKS);
         let id = ulid::Ulid::new().to_string();
         let entry = Waiting {
             node: node.to_owned(),
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_node_once_and_not_after_the_end() {
+    fn only_the_expected_node_can_take_an_open_transfer_once() {
         let transfers = Transfers::default();
         let (transfer, _, _receiver) = transfers.open("n1").unwrap();
         assert!(transfers.take(&transfer.id, "n2").is_none());
@@ -90,7 +90,10 @@ mod tests {
         let id = second.id.clone();
         drop(second);
         assert!(transfers.take(&id, "n1").is_none());
-        let open: Vec<_> = (0..AT_ONCE).map(|_| transfers.open("n1")).collect();
-        assert_eq!(open.iter().filter(|one| one.is_ok()).count(), AT_ONCE - 1);
+        let open: Vec<_> = (0..MAX_TRANSFERS).map(|_| transfers.open("n1")).collect();
+        assert_eq!(
+            open.iter().filter(|one| one.is_ok()).count(),
+            MAX_TRANSFERS - 1
+        );
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 impl Sessions {
     pub fn features(&self, session: &Session, features: Features) {
-        self.with_current(session, |slot| slot.view.reads_logs = features.logs);
+        self.with_current(session, |entry| entry.view.reads_logs = features.logs);
     }
 
     /// Sends a query under a new ID. The receiver fails if the node's session ends before the reply.
@@ -20,7 +20,7 @@ impl Sessions {
         let (sender, receiver) = oneshot::channel();
         {
             let mut nodes = self.lock();
-            let live = nodes.get_mut(name).and_then(|slot| slot.live.as_mut());
+            let live = nodes.get_mut(name).and_then(|entry| entry.live.as_mut());
             let waiting = &mut live.ok_or(SendError::NotConnected)?.log_queries;
             waiting.retain(|_, sender| !sender.is_closed());
             waiting.insert(query.id, sender);
@@ -32,8 +32,8 @@ impl Sessions {
 
     /// A reply counts only in the session that was asked.
     pub fn log_reply(&self, session: &Session, reply: LogReply) {
-        let waiting = self.with_current(session, |slot| {
-            slot.live.as_mut()?.log_queries.remove(&reply.id)
+        let waiting = self.with_current(session, |entry| {
+            entry.live.as_mut()?.log_queries.remove(&reply.id)
         });
         if let Some(sender) = waiting.flatten() {
             // The reader may have left.

@@ -78,7 +78,7 @@ async fn an_agent_that_does_not_read_fills_its_own_queue_only() {
 }
 
 #[tokio::test]
-async fn an_agent_that_begins_session_upon_session_uses_up_its_own_quota_only() {
+async fn repeated_sessions_exhaust_only_that_nodes_quota() {
     let (sessions, mut events) = Sessions::new();
     for _ in 0..quota::RESULTS {
         open(&sessions, node("a")).await;
@@ -92,7 +92,7 @@ async fn an_agent_that_begins_session_upon_session_uses_up_its_own_quota_only() 
 }
 
 #[tokio::test]
-async fn revocation_hits_the_identity_and_not_the_name() {
+async fn revocation_applies_to_the_identity_and_not_the_name() {
     let (sessions, mut events) = Sessions::new();
     let (session, mut outbox) = open(&sessions, node("new")).await;
     sessions.revoke(&node("old"), "revoked").await;
@@ -109,7 +109,7 @@ async fn revocation_hits_the_identity_and_not_the_name() {
 }
 
 #[tokio::test]
-async fn progress_is_dropped_before_anything_waits() {
+async fn progress_is_dropped_when_the_event_queue_is_full() {
     let (sessions, mut events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
     for sequence in 1..2 * EVENTS as u64 {
@@ -131,7 +131,7 @@ fn progress(sequence: u64) -> OrderProgress {
 }
 
 #[tokio::test]
-async fn an_agent_that_restarted_says_nothing_twice() {
+async fn progress_is_not_repeated_after_an_agent_restart() {
     let (sessions, mut events) = Sessions::new();
     let (before, _outbox) = open(&sessions, node("a")).await;
     sessions.progress(&before, progress(1));
@@ -150,7 +150,7 @@ async fn an_agent_that_restarted_says_nothing_twice() {
 }
 
 #[tokio::test]
-async fn a_report_shows_the_clock_and_the_last_word() {
+async fn a_report_updates_the_clock_offset_and_liveness() {
     let (sessions, _events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
     let report = NodeReport {
@@ -173,7 +173,7 @@ async fn a_report_shows_the_clock_and_the_last_word() {
 
 /// The spread is the time needed to accept them all again.
 #[tokio::test]
-async fn at_a_stop_agents_are_asked_to_come_back_one_after_the_other() {
+async fn at_shutdown_agents_are_asked_to_spread_their_reconnects() {
     let (sessions, mut events) = Sessions::new();
     tokio::spawn(async move { while events.recv().await.is_some() {} });
     let mut outboxes = Vec::new();
@@ -186,16 +186,16 @@ async fn at_a_stop_agents_are_asked_to_come_back_one_after_the_other() {
     }
     sessions.end_all("it stops");
     for outbox in &mut outboxes {
-        let said = outbox.recv().await.and_then(|said| said.message);
-        let Some(coordinator_message::Message::Goodbye(goodbye)) = said else {
-            panic!("no goodbye: {said:?}");
+        let received = outbox.recv().await.and_then(|received| received.message);
+        let Some(coordinator_message::Message::Goodbye(goodbye)) = received else {
+            panic!("no goodbye: {received:?}");
         };
         assert_eq!(goodbye.return_within_ms, 50 / RETURN_PER_MS);
     }
 }
 
 #[tokio::test]
-async fn a_report_without_news_wakes_nobody_at_rest() {
+async fn an_unchanged_report_causes_no_event_while_idle() {
     let (sessions, mut events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
     let report = |sequence, installed: &str| NodeReport {
@@ -207,7 +207,7 @@ async fn a_report_without_news_wakes_nobody_at_rest() {
         ..NodeReport::default()
     };
     events.recv().await;
-    for (sequence, report_ms, installed, told) in [
+    for (sequence, report_ms, installed, sent) in [
         (1, REPORT_AT_REST_MS, "", true),
         (2, REPORT_AT_REST_MS, "", false),
         (3, WATCHED_AT_REST_MS, "x", true),
@@ -222,22 +222,22 @@ async fn a_report_without_news_wakes_nobody_at_rest() {
         let message = Some(coordinator_message::Message::Pace(pace));
         sessions.send("n1", CoordinatorMessage { message }).unwrap();
         sessions.report(&session, report(sequence, installed));
-        assert_eq!(events.try_recv().is_ok(), told, "report {sequence}");
+        assert_eq!(events.try_recv().is_ok(), sent, "report {sequence}");
     }
 }
 
 /// A node with isolation enabled stops its pods if its heartbeats get no reply.
 #[tokio::test]
-async fn only_who_may_have_to_stop_its_pods_is_answered() {
+async fn heartbeats_are_answered_only_if_isolation_may_be_enabled() {
     let (sessions, _events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
     assert!(
         sessions.heartbeat(&session, 0),
         "an earlier session may have enabled isolation"
     );
-    let duty = Some(Isolation::default());
+    let isolation_enabled = Some(Isolation::default());
     // In the last case the node has left its cluster, and may not know that isolation is disabled.
-    for (isolation, answered) in [(None, false), (duty, true), (None, true)] {
+    for (isolation, answered) in [(None, false), (isolation_enabled, true), (None, true)] {
         let pace = Pace {
             isolation,
             ..Pace::default()
@@ -251,22 +251,22 @@ async fn only_who_may_have_to_stop_its_pods_is_answered() {
 }
 
 #[tokio::test]
-async fn a_new_session_is_not_told_the_pace_that_it_has() {
+async fn the_default_pace_is_not_sent_to_a_new_session() {
     let (sessions, _events) = Sessions::new();
     let (_session, mut outbox) = open(&sessions, node("a")).await;
-    for (pace, told) in [
+    for (pace, sent) in [
         (at_rest(), false),
         (Pace::default(), true),
         (at_rest(), true),
     ] {
         let message = Some(coordinator_message::Message::Pace(pace));
         sessions.send("n1", CoordinatorMessage { message }).unwrap();
-        assert_eq!(outbox.try_recv().is_ok(), told);
+        assert_eq!(outbox.try_recv().is_ok(), sent);
     }
 }
 
 #[tokio::test]
-async fn an_agent_that_floods_has_only_its_quota_waiting() {
+async fn queued_results_are_limited_by_the_quota() {
     let large = quorate_proto::limits::MAX_MESSAGE_BYTES / 3;
     for (bytes, most) in [(0, quota::RESULTS), (large, 2)] {
         let (sessions, mut events) = Sessions::new();
@@ -295,24 +295,24 @@ async fn an_agent_that_floods_has_only_its_quota_waiting() {
 }
 
 #[tokio::test]
-async fn certificates_that_are_left_out_are_those_of_before() {
+async fn omitted_certificates_are_kept_from_the_previous_report() {
     let (sessions, mut events) = Sessions::new();
     let (session, _outbox) = open(&sessions, node("a")).await;
     events.recv().await;
-    for (told, same_certificates, known, is_news) in [
+    for (sent, same_certificates, known, is_change) in [
         (2, false, 2, true),
         (0, true, 2, false),
         (0, true, 2, false),
         (0, false, 0, true),
     ] {
         let report = NodeReport {
-            certificates: vec![Default::default(); told],
+            certificates: vec![Default::default(); sent],
             same_certificates,
             ..NodeReport::default()
         };
         sessions.report(&session, report);
         let kept = sessions.view("n1").unwrap().report.unwrap();
         assert_eq!(kept.certificates.len(), known);
-        assert_eq!(events.try_recv().is_ok(), is_news);
+        assert_eq!(events.try_recv().is_ok(), is_change);
     }
 }

@@ -1,7 +1,7 @@
 //! The state of a node as seen through its session. It is kept after the session ends, marked as disconnected.
 
 use super::Node;
-use super::news::is_same;
+use super::report_diff::is_same;
 use crate::clock;
 use quorate_proto::v1::{Hello, NodeReport};
 use std::net::SocketAddr;
@@ -75,7 +75,7 @@ impl NodeView {
             self.clock(report.unix_ms);
         }
         let before = self.report.as_deref();
-        let news = before.is_none_or(|before| !is_same(before, &report));
+        let changed = before.is_none_or(|before| !is_same(before, &report));
         if std::mem::take(&mut report.same_certificates)
             && let Some(before) = self.report.take()
         {
@@ -84,6 +84,6 @@ impl NodeView {
         }
         self.report = Some(Arc::new(report));
         self.reported = Some(Instant::now());
-        news
+        changed
     }
 }

@@ -1,6 +1,6 @@
 //! Compares a new cluster file with the current one. Changes that `apply` cannot make are rejected with the command that can.
 
-use super::kubeadm::decided;
+use super::kubeadm::managed;
 use super::{Spec, SpecNode, subnets};
 use quorate_proto::kubeadm::documents::parse;
 use quorate_proto::v1::{ClusterConfig, Distribution, Problem};
@@ -15,7 +15,7 @@ pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
 
 fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
     let name = &node.config.name;
-    let Some(wish) = new.node(name) else {
+    let Some(desired) = new.node(name) else {
         let what = format!("{name} is part of the cluster but missing from the file");
         let next = format!("add it back, or remove it explicitly: quorate node remove {name}");
         let problem = Problem::new("refused-omission", what).at("cluster file, nodes");
@@ -26,19 +26,19 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
         ];
     };
     let mut refusals = Vec::new();
-    if wish.config.address != node.config.address {
+    if desired.config.address != node.config.address {
         refusals.push(fixed(
             &format!("address of {name}"),
             &node.config.address,
-            &wish.config.address,
+            &desired.config.address,
             "remove the node and add it again with its new address",
         ));
     }
-    if wish.config.member != node.config.member || wish.config.worker != node.config.worker {
+    if desired.config.member != node.config.member || desired.config.worker != node.config.worker {
         refusals.push(fixed(
             &format!("role of {name}"),
             role(old, node),
-            role(new, wish),
+            role(new, desired),
             "remove the node and add it again with its new role",
         ));
     }
@@ -77,14 +77,14 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
         ));
     }
     refusals.extend(names(old, new));
-    // In a cluster that an earlier release formed, a kubeadm document may have overridden the file's own field.
+    // In a cluster that an earlier release bootstrapped, a kubeadm document may have overridden the file's own field.
     let documents = parse(&old.kubeadm_documents).unwrap_or_default();
     for (field, stored, wanted) in [
         ("podSubnet", &old.pod_subnet, &new.pod_subnet),
         ("serviceSubnet", &old.service_subnet, &new.service_subnet),
         ("dnsDomain", &old.dns_domain, &new.dns_domain),
     ] {
-        let overridden = decided::networking(documents.iter().map(|(kind, it)| (*kind, it)), field);
+        let overridden = managed::networking(documents.iter().map(|(kind, it)| (*kind, it)), field);
         let actual = overridden.as_ref().unwrap_or(stored);
         if !subnets::are_same(actual, wanted) {
             refusals.push(fixed(
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_role_is_refused_by_its_name() {
+    fn a_role_change_is_rejected_with_both_roles() {
         let refused = refusals(&with("worker"), &with("control-plane"));
         let said: Vec<&str> = refused.iter().map(|it| it.what.as_str()).collect();
         let expected =

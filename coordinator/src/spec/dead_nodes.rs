@@ -14,9 +14,9 @@ const AFTER: RangeInclusive<u32> = 15..=3_600;
 const PURGE_AFTER: RangeInclusive<u32> = 300..=30 * 24 * 3_600;
 
 pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
-    let wish = &file.dead_nodes;
+    let section = &file.dead_nodes;
     let mut resolved = DeadNodes {
-        policy: match wish.policy {
+        policy: match section.policy {
             DeadPolicy::Off => Policy::Off,
             DeadPolicy::Taint => Policy::Taint,
             DeadPolicy::Fence => Policy::Fence,
@@ -24,7 +24,7 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
         },
         ..DeadNodes::default()
     };
-    let least_after = match resolved.policy {
+    let min_after = match resolved.policy {
         Policy::Off | Policy::Taint => *AFTER.start(),
         Policy::Fence | Policy::Purge => {
             resolved.after_ms = AFTER_FENCED_MS;
@@ -35,17 +35,12 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
         let wrong = "a standalone etcd cluster has no pods to evict, so the policy must be `off`";
         return Err(("deadNodes.policy", wrong.to_owned()));
     }
-    if let Some(text) = wish.after.as_deref() {
-        let expected = format!("from {least_after}s to 1h, such as {least_after}s or 2m");
-        let after = seconds_in(
-            "deadNodes.after",
-            text,
-            least_after..=*AFTER.end(),
-            &expected,
-        )?;
+    if let Some(text) = section.after.as_deref() {
+        let expected = format!("from {min_after}s to 1h, such as {min_after}s or 2m");
+        let after = seconds_in("deadNodes.after", text, min_after..=*AFTER.end(), &expected)?;
         resolved.after_ms = u64::from(after) * 1_000;
     }
-    if let Some(text) = wish.purge_after.as_deref() {
+    if let Some(text) = section.purge_after.as_deref() {
         let expected = "from 5m to 30d, such as 1h";
         let after = seconds_in("deadNodes.purgeAfter", text, PURGE_AFTER, expected)?;
         resolved.purge_after_ms = u64::from(after) * 1_000;
@@ -56,15 +51,15 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
             .filter(|it| it.roles.contains(&role))
             .count()
     };
-    resolved.min_healthy_control_planes = least(
+    resolved.min_healthy_control_planes = minimum(
         "deadNodes.minHealthyControlPlanes",
-        wish.min_healthy_control_planes,
+        section.min_healthy_control_planes,
         has(Role::ControlPlane),
         "control planes",
     )?;
-    resolved.min_healthy_workers = least(
+    resolved.min_healthy_workers = minimum(
         "deadNodes.minHealthyWorkers",
-        wish.min_healthy_workers,
+        section.min_healthy_workers,
         has(Role::Worker),
         "workers",
     )?;
@@ -72,20 +67,20 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
 }
 
 /// Rejects a minimum above the number of nodes, because it would block every action.
-fn least(
+fn minimum(
     field: &'static str,
-    wish: Option<u32>,
+    minimum: Option<u32>,
     present: usize,
     what: &str,
 ) -> Result<Option<usize>, FieldError> {
-    let Some(wish) = wish.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) else {
+    let Some(minimum) = minimum.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) else {
         return Ok(None);
     };
-    if wish > present {
-        let wrong = format!("{wish} exceeds the number of {what} in the file ({present})");
+    if minimum > present {
+        let wrong = format!("{minimum} exceeds the number of {what} in the file ({present})");
         return Err((field, wrong));
     }
-    Ok(Some(wish))
+    Ok(Some(minimum))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Lists the images that add-ons use, so that an unavailable one is reported before anything is installed.
 
-use super::words::is_word;
+use super::syntax::is_word;
 use quorate_proto::v1::Manifest;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn images_of_whatever_makes_pods() {
+    fn images_are_found_in_all_pod_templates() {
         let yaml = "
 kind: DaemonSet
 spec:

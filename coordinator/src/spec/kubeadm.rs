@@ -5,7 +5,7 @@
 
 pub mod arguments;
 pub mod convert;
-pub mod decided;
+pub mod managed;
 pub mod schema;
 
 use quorate_proto::kubeadm::documents::Kind;

@@ -10,8 +10,8 @@ use std::ops::RangeInclusive;
 const AFTER: RangeInclusive<u32> = 10..=24 * 3_600;
 
 /// Returns the delay in milliseconds.
-pub fn resolve(wish: &file::Orphans) -> Result<u64, FieldError> {
-    let Some(text) = wish.after.as_deref() else {
+pub fn resolve(section: &file::Orphans) -> Result<u64, FieldError> {
+    let Some(text) = section.after.as_deref() else {
         return Ok(AFTER_MS);
     };
     let after = seconds_in("orphans.after", text, AFTER, "from 10s to 1d, such as 5m")?;
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times() {
+    fn the_delay_must_be_in_range() {
         for (text, expected) in [
             (None, Some(AFTER_MS)),
             (Some("10s"), Some(10_000)),
@@ -37,10 +37,10 @@ mod tests {
             (Some("25h"), None),
             (Some("soon"), None),
         ] {
-            let wish = file::Orphans {
+            let section = file::Orphans {
                 after: text.map(str::to_owned),
             };
-            assert_eq!(resolve(&wish).ok(), expected, "{text:?}");
+            assert_eq!(resolve(&section).ok(), expected, "{text:?}");
         }
     }
 }

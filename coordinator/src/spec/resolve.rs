@@ -2,7 +2,7 @@
 
 mod cluster;
 mod documents;
-mod entrance;
+mod endpoint;
 mod install;
 mod nodes;
 #[cfg(test)]
@@ -16,7 +16,7 @@ use super::file::{self, ClusterFile, DistributionField, Mode};
 use super::images;
 use super::kubeadm::Findings;
 use super::orphans;
-use super::proof;
+use super::probes;
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use quorate_planner::dead::DeadNodes;
@@ -51,7 +51,7 @@ pub struct Spec {
     #[serde(default)]
     pub dead_nodes: DeadNodes,
     /// How often an external load balancer is probed.
-    #[serde(default = "proof::most")]
+    #[serde(default = "probes::default_probes")]
     pub probes: u32,
     /// How long an orphan must exist before it is cleaned up.
     #[serde(default = "orphans::default_after_ms")]
@@ -238,7 +238,7 @@ impl Resolver<'_> {
             snapshots: self.or_report(snapshots::resolve(&self.file.snapshots)),
             storage: self.or_report(storage::resolve(&self.file.storage, kubeadm)),
             dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
-            probes: self.or_report(proof::resolve(prove_within)),
+            probes: self.or_report(probes::resolve(prove_within)),
             orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),
         }
     }
@@ -246,7 +246,7 @@ impl Resolver<'_> {
     /// Records an error and continues with a placeholder, so that later errors are found too.
     fn or_report<T: Default>(&mut self, result: Result<T, FieldError>) -> T {
         result.unwrap_or_else(|(field, what)| {
-            self.wrong(field, what);
+            self.report(field, what);
             T::default()
         })
     }
@@ -258,14 +258,14 @@ impl Resolver<'_> {
         }
     }
 
-    fn wrong(&mut self, field: &str, what: impl Into<String>) {
+    fn report(&mut self, field: &str, what: impl Into<String>) {
         self.problems
             .push(Problem::new("file-invalid", what).at(format!("cluster file, {field}")));
     }
 
     fn check_name(&mut self, field: &str, name: &str) {
         if !is_name(name) {
-            self.wrong(
+            self.report(
                 field,
                 format!("{name:?} is not a valid name: use at most 63 lower-case letters, digits, '-' and '.', starting and ending with a letter or digit"),
             );
@@ -276,7 +276,7 @@ impl Resolver<'_> {
         match self.attachments.get(path) {
             Some(text) => text.clone(),
             None => {
-                self.wrong(
+                self.report(
                     field,
                     format!("the file {path} was not sent with the cluster file"),
                 );

@@ -3,7 +3,7 @@
 //! Their names and digests are stored with the cluster, so both have to stay the same from release to release.
 
 use super::Spec;
-use super::kubeadm::decided::is_decided;
+use super::kubeadm::managed::is_managed;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use serde::Serialize;
 use serde_json::Value;
@@ -57,12 +57,12 @@ pub fn of_documents(texts: &[String]) -> Settings {
 
 /// Later documents override earlier ones as they do when the agent merges them.
 fn flatten(kind: Kind, field: &str, value: &Value, settings: &mut Settings) {
-    if TRANSIENT.contains(&field) || is_decided(kind, field) {
+    if TRANSIENT.contains(&field) || is_managed(kind, field) {
         return;
     }
     let below = |name: &str| format!("{field}.{name}").trim_start_matches('.').to_owned();
     let mut set = |field: &str, value: String| {
-        if !is_decided(kind, field) {
+        if !is_managed(kind, field) {
             settings.insert(format!("{}.{field}", kind.name()), value);
         }
     };

@@ -29,9 +29,9 @@ impl Default for Snapshots {
     }
 }
 
-pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, FieldError> {
+pub fn resolve(section: &file::Snapshots) -> Result<Snapshots, FieldError> {
     let mut snapshots = Snapshots::default();
-    match wish.every.as_deref() {
+    match section.every.as_deref() {
         None => {}
         Some("never") => snapshots.every_seconds = None,
         Some(text) => {
@@ -39,7 +39,7 @@ pub fn resolve(wish: &file::Snapshots) -> Result<Snapshots, FieldError> {
             snapshots.every_seconds = Some(seconds_in("snapshots.every", text, EVERY, expected)?);
         }
     }
-    if let Some(keep) = wish.keep {
+    if let Some(keep) = section.keep {
         if !KEEP.contains(&keep) {
             let wrong = format!("{keep} is not a number from 1 to 100");
             return Err(("snapshots.keep", wrong));
@@ -56,11 +56,11 @@ mod tests {
     #[test]
     fn times_and_numbers() {
         let every = |text: &str| {
-            let wish = file::Snapshots {
+            let section = file::Snapshots {
                 every: Some(text.to_owned()),
                 keep: None,
             };
-            resolve(&wish).ok().map(|found| found.every_seconds)
+            resolve(&section).ok().map(|found| found.every_seconds)
         };
         for (text, expected) in [
             ("10m", Some(Some(600))),

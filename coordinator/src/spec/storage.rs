@@ -26,15 +26,15 @@ pub enum Check {
     RookCeph(String),
 }
 
-pub fn resolve(wish: &file::Storage, kubeadm: bool) -> Result<Option<Storage>, FieldError> {
-    let Some(wish) = &wish.check else {
+pub fn resolve(section: &file::Storage, kubeadm: bool) -> Result<Option<Storage>, FieldError> {
+    let Some(section) = &section.check else {
         return Ok(None);
     };
-    let seconds = match wish.timeout.as_deref() {
+    let seconds = match section.timeout.as_deref() {
         None => DEFAULT_SECONDS,
         Some(text) => seconds_in("storage.check.timeout", text, SECONDS, "from 1s to 5m")?,
     };
-    let check = match (&wish.command, &wish.rook_ceph) {
+    let check = match (&section.command, &section.rook_ceph) {
         (Some(words), None) => Check::Command(command(words)?),
         (None, Some(rook)) if kubeadm => Check::RookCeph(namespace(&rook.namespace)?),
         (None, Some(_)) => {
@@ -86,26 +86,26 @@ fn namespace(name: &str) -> Result<String, FieldError> {
 mod tests {
     use super::*;
 
-    fn meant(text: &str, kubeadm: bool) -> Result<Option<Storage>, String> {
-        let wish: file::Storage = serde_saphyr::from_str(text).map_err(|it| it.to_string())?;
-        resolve(&wish, kubeadm).map_err(|(field, _)| field.to_owned())
+    fn resolved(text: &str, kubeadm: bool) -> Result<Option<Storage>, String> {
+        let section: file::Storage = serde_saphyr::from_str(text).map_err(|it| it.to_string())?;
+        resolve(&section, kubeadm).map_err(|(field, _)| field.to_owned())
     }
 
     #[test]
-    fn what_is_asked_and_what_is_refused() {
+    fn storage_checks_are_validated() {
         let command = Storage {
             check: Check::Command(vec!["/usr/local/sbin/ok".into(), "a b".into()]),
             seconds: 30,
         };
         let text = "check: {command: [/usr/local/sbin/ok, a b], on: control-plane}";
-        assert_eq!(meant(text, false), Ok(Some(command)));
+        assert_eq!(resolved(text, false), Ok(Some(command)));
         let rook = Storage {
             check: Check::RookCeph("rook-ceph".into()),
             seconds: 60,
         };
         let text = "check: {rook-ceph: {}, timeout: 1m}";
-        assert_eq!(meant(text, true), Ok(Some(rook)));
-        assert_eq!(meant("{}", true), Ok(None));
+        assert_eq!(resolved(text, true), Ok(Some(rook)));
+        assert_eq!(resolved("{}", true), Ok(None));
         for (text, kubeadm, field) in [
             ("check: {rook-ceph: {}}", false, "storage.check.rook-ceph"),
             ("check: {}", true, "storage.check"),
@@ -131,10 +131,10 @@ mod tests {
                 "storage.check.rook-ceph.namespace",
             ),
         ] {
-            assert_eq!(meant(text, kubeadm), Err(field.to_owned()), "{text}");
+            assert_eq!(resolved(text, kubeadm), Err(field.to_owned()), "{text}");
         }
         // Shell command lines and other locations are not supported.
-        assert!(meant("check: {command: /a b}", true).is_err());
-        assert!(meant("check: {command: [/a], on: worker}", true).is_err());
+        assert!(resolved("check: {command: /a b}", true).is_err());
+        assert!(resolved("check: {command: [/a], on: worker}", true).is_err());
     }
 }

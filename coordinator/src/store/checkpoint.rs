@@ -6,7 +6,7 @@ mod tests;
 
 use super::disk::{Disk, check_space};
 use super::record::{Records, Revision, Writes};
-use super::recovery::{Places, behind, compacted};
+use super::recovery::{Paths, behind, compacted};
 use super::{StoreError, export};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,9 +14,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The interval between checkpoints, and between retries after an error.
-const EVERY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// About as many groups as a fast disk syncs in that interval. When the queue is full, commits wait.
-const BEHIND: usize = 16_384;
+const MAX_PENDING_GROUPS: usize = 16_384;
 
 pub(crate) enum Work {
     Group(Writes, Revision),
@@ -33,12 +33,12 @@ pub(crate) struct Checkpoints {
 
 impl Checkpoints {
     /// `saved` is the current content of the database.
-    pub fn start(places: Places, disk: Disk, saved: Records) -> Self {
-        let (work, queue) = sync_channel(BEHIND);
+    pub fn start(paths: Paths, disk: Disk, saved: Records) -> Self {
+        let (work, queue) = sync_channel(MAX_PENDING_GROUPS);
         let (open, closed) = sync_channel(0);
         let failure = Arc::default();
-        let keeper = Keeper {
-            places,
+        let checkpointer = Checkpointer {
+            paths,
             disk: Some(disk),
             revision: saved.revision,
             saved,
@@ -51,7 +51,7 @@ impl Checkpoints {
             work,
             open,
             failure,
-            thread: std::thread::spawn(move || keeper.run(&queue)),
+            thread: std::thread::spawn(move || checkpointer.run(&queue)),
         }
     }
 
@@ -77,8 +77,8 @@ impl Checkpoints {
     }
 }
 
-struct Keeper {
-    places: Places,
+struct Checkpointer {
+    paths: Paths,
     /// `None` after an error, until the database is reopened.
     disk: Option<Disk>,
     saved: Records,
@@ -90,11 +90,11 @@ struct Keeper {
     failure: Arc<Mutex<Option<StoreError>>>,
 }
 
-impl Keeper {
+impl Checkpointer {
     fn run(mut self, queue: &Receiver<Work>) {
-        let mut goes_on = true;
-        while goes_on {
-            goes_on = self.gather(queue);
+        let mut running = true;
+        while running {
+            running = self.gather(queue);
             let reopens = self.disk.is_none();
             let failure = self.save().err();
             let mut known = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
@@ -105,7 +105,7 @@ impl Keeper {
             }
             // Only a restart repairs corruption. An error in sled's own threads also looks like corruption, so reopen once before giving
             // up.
-            goes_on &= !(reopens && matches!(failure, Some(StoreError::Corrupt(_))));
+            running &= !(reopens && matches!(failure, Some(StoreError::Corrupt(_))));
             *known = failure;
         }
         if let Some(Err(error)) = self.disk.map(Disk::close) {
@@ -122,7 +122,7 @@ impl Keeper {
             }
         }
         // Do not wait on the work queue, where every commit would wake this thread.
-        let _ = self.closed.recv_timeout(EVERY);
+        let _ = self.closed.recv_timeout(INTERVAL);
         loop {
             match queue.try_recv() {
                 Ok(work) => self.take(work),
@@ -144,7 +144,7 @@ impl Keeper {
     /// Writes the export last: it allows older WAL segments to be deleted, and a database that is behind it counts as corrupt.
     fn save(&mut self) -> Result<(), StoreError> {
         if self.saved.revision != self.revision {
-            check_space(&self.places.folder)?;
+            check_space(&self.paths.folder)?;
             let mut disk = self.disk.take().map_or_else(|| self.reopen(), Ok)?;
             if let Err(error) = disk.write(&self.saved, &self.unsaved, self.revision) {
                 let _ = disk.close();
@@ -159,12 +159,12 @@ impl Keeper {
         }
         // The database and the WAL have everything, so commits can continue. Do not retry before the next segment, because that could fill
         // the disk.
-        if let Err(error) = export::write(&self.places.exports(), &self.saved) {
+        if let Err(error) = export::write(&self.paths.exports(), &self.saved) {
             tracing::error!(%error, "an export failed");
         }
         // This failure is not fatal either: the checkpoint after the next commit reopens the database.
         if let Some(disk) = self.disk.take() {
-            self.disk = compacted(&self.places, disk, &self.saved)
+            self.disk = compacted(&self.paths, disk, &self.saved)
                 .inspect_err(|error| tracing::error!(%error, "a compaction failed"))
                 .ok();
         }
@@ -173,7 +173,7 @@ impl Keeper {
 
     /// The failed write may or may not have been applied. Repeating it is idempotent.
     fn reopen(&mut self) -> Result<Disk, StoreError> {
-        let (disk, found) = Disk::open(&self.places.database())?;
+        let (disk, found) = Disk::open(&self.paths.database())?;
         if found.revision < self.saved.revision {
             disk.abandon();
             return Err(behind(found.revision, self.saved.revision));

@@ -2,9 +2,9 @@
 
 use super::lock::Lock;
 use super::record::{Records, Revision};
-use super::recovery::{self, Places};
-use super::tail::Written;
-use super::{Store, StoreError, line};
+use super::recovery::{self, Paths};
+use super::wal::Written;
+use super::{Store, StoreError, json_line};
 use std::path::Path;
 
 /// Shares its records with the store, so it needs little extra memory.
@@ -28,8 +28,8 @@ impl Store {
 
     /// Atomically creates a store in a directory that does not exist yet.
     pub fn create(folder: &Path, copy: &Copy) -> Result<(), StoreError> {
-        let places = Places::new(folder);
-        recovery::create(&places, copy.records.clone())
+        let paths = Paths::new(folder);
+        recovery::create(&paths, copy.records.clone())
     }
 }
 
@@ -55,7 +55,7 @@ impl Copy {
     /// Encodes one line per record.
     pub fn lines(&self) -> impl Iterator<Item = Result<String, StoreError>> {
         self.records.map.iter().map(|(key, record)| {
-            let text = line::of(|out| Written::write(out, key, Some(record)));
+            let text = json_line::of(|out| Written::write(out, key, Some(record)));
             let text = text.and_then(|it| String::from_utf8(it).map_err(std::io::Error::other));
             text.map_err(|error| StoreError::encode(key, error))
         })
@@ -64,7 +64,7 @@ impl Copy {
     /// Decodes and adds one line. Returns whether it was intact and had a new key.
     pub fn add(&mut self, text: &str) -> bool {
         let before = self.len();
-        match line::decode::<Written>(text) {
+        match json_line::decode::<Written>(text) {
             Some(written) => written.apply(&mut self.records),
             None => return false,
         }

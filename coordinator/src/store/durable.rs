@@ -5,37 +5,37 @@ use super::checkpoint::{Checkpoints, Work};
 use super::disk::check_space;
 use super::lock::Lock;
 use super::record::{Records, Revision, Writes};
-use super::recovery::{Opened, Places};
-use super::tail::Tail;
+use super::recovery::{Opened, Paths};
+use super::wal::Segment;
 use super::writer::Backend;
 
 /// After this many commits or bytes, a new WAL segment starts and an export is written. This bounds the WAL size and the startup time.
-const TAIL_COMMITS: u64 = 20_000;
-const TAIL_BYTES: u64 = 16 * 1024 * 1024;
+const SEGMENT_COMMITS: u64 = 20_000;
+const SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 
 pub(crate) struct Durable {
-    places: Places,
+    paths: Paths,
     /// `None` makes the next commit start a new segment.
-    tail: Option<Tail>,
+    segment: Option<Segment>,
     checkpoints: Checkpoints,
     _lock: Lock,
 }
 
 impl Durable {
-    pub fn new(places: Places, opened: Opened) -> (Self, Records, Vec<String>) {
+    pub fn new(paths: Paths, opened: Opened) -> (Self, Records, Vec<String>) {
         let durable = Durable {
-            checkpoints: Checkpoints::start(places.clone(), opened.disk, opened.records.clone()),
-            places,
-            tail: None,
+            checkpoints: Checkpoints::start(paths.clone(), opened.disk, opened.records.clone()),
+            paths,
+            segment: None,
             _lock: opened.lock,
         };
         (durable, opened.records, opened.notices)
     }
 
-    fn start_tail(&self, from: Revision) -> Result<Tail, StoreError> {
-        let tail = Tail::start(&self.places.exports(), from)?;
+    fn start_segment(&self, from: Revision) -> Result<Segment, StoreError> {
+        let segment = Segment::start(&self.paths.exports(), from)?;
         self.checkpoints.add(Work::Export);
-        Ok(tail)
+        Ok(segment)
     }
 }
 
@@ -46,16 +46,18 @@ impl Backend for Durable {
         writes: &Writes,
         revision: Revision,
     ) -> Result<(), StoreError> {
-        check_space(&self.places.folder)?;
+        check_space(&self.paths.folder)?;
         self.checkpoints.check()?;
-        let has_room = |tail: &Tail| tail.commits < TAIL_COMMITS && tail.bytes < TAIL_BYTES;
-        let mut tail = match self.tail.take().filter(has_room) {
-            Some(tail) => tail,
-            None => self.start_tail(base.revision)?,
+        let has_room =
+            |segment: &Segment| segment.commits < SEGMENT_COMMITS && segment.bytes < SEGMENT_BYTES;
+        let mut segment = match self.segment.take().filter(has_room) {
+            Some(segment) => segment,
+            None => self.start_segment(base.revision)?,
         };
-        tail.append(writes, revision)
+        segment
+            .append(writes, revision)
             .inspect_err(|error| tracing::error!(%error, "cannot append to the write-ahead log"))?;
-        self.tail = Some(tail);
+        self.segment = Some(segment);
         self.checkpoints.add(Work::Group(writes.clone(), revision));
         Ok(())
     }

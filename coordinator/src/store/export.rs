@@ -2,8 +2,8 @@
 
 use super::disk::{remove_files, sync_folder};
 use super::record::{Records, Revision};
-use super::tail::{self, Written};
-use super::{StoreError, line, number};
+use super::wal::{self, Written};
+use super::{StoreError, json_line, number};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Write};
@@ -15,7 +15,7 @@ const PREFIX: &str = "export-";
 const UNFINISHED: &str = ".export-";
 const SUFFIX: &str = ".jsonl";
 /// The format version.
-const FORM: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -32,15 +32,15 @@ pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> 
     let temporary = tempfile::NamedTempFile::with_prefix_in(UNFINISHED, folder).map_err(fail)?;
     let mut out = BufWriter::new(temporary.as_file());
     let header = Header {
-        form: FORM,
+        form: FORMAT_VERSION,
         revision: records.revision,
         records: records.map.len(),
         unix_ms: crate::clock::unix_ms(),
     };
-    let text = line::encode(&header).map_err(encode)?;
+    let text = json_line::encode(&header).map_err(encode)?;
     out.write_all(text.as_bytes()).map_err(fail)?;
     for (key, record) in &records.map {
-        let text = line::of(|out| Written::write(out, key, Some(record)));
+        let text = json_line::of(|out| Written::write(out, key, Some(record)));
         text.and_then(|text| out.write_all(&text)).map_err(fail)?;
     }
     out.flush().map_err(fail)?;
@@ -88,10 +88,10 @@ fn read(path: &Path) -> Result<Option<Records>, StoreError> {
             Err(error) => Err(fail(error)),
         }
     };
-    let Some(header) = line::decode::<Header>(&next()?) else {
+    let Some(header) = json_line::decode::<Header>(&next()?) else {
         return Ok(None);
     };
-    if header.form != FORM {
+    if header.form != FORMAT_VERSION {
         return Ok(None);
     }
     let mut records = Records {
@@ -99,7 +99,7 @@ fn read(path: &Path) -> Result<Option<Records>, StoreError> {
         ..Records::default()
     };
     for _ in 0..header.records {
-        let Some(written) = line::decode::<Written>(&next()?) else {
+        let Some(written) = json_line::decode::<Written>(&next()?) else {
             return Ok(None);
         };
         written.apply(&mut records);
@@ -115,9 +115,9 @@ fn prune(folder: &Path) -> Result<(), StoreError> {
     let Some((oldest, _)) = kept.first() else {
         return Ok(());
     };
-    let tails = tail::list(folder)?;
+    let segments = wal::list(folder)?;
     // A segment ends where the next one starts.
-    let done = tails.windows(2).filter(|pair| pair[1].0 <= *oldest);
+    let done = segments.windows(2).filter(|pair| pair[1].0 <= *oldest);
     let done = done.map(|pair| &pair[0].1);
     for path in old.iter().map(|(_, path)| path).chain(done) {
         fs::remove_file(path).map_err(|error| StoreError::io("remove", path, &error))?;

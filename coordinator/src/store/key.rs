@@ -186,14 +186,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_cannot_reach_into_each_other() {
+    fn separators_in_parts_are_escaped() {
         assert_ne!(Key::order("a/b", "c"), Key::order("a", "b/c"));
         assert_eq!(Key::user("../x").as_str(), "user/..%2fx");
         assert_eq!(Key::user("ü").as_str(), "user/%c3%bc");
     }
 
     #[test]
-    fn the_rest_is_what_was_given() {
+    fn key_suffixes_round_trip() {
         for part in ["plain", "a/b", "50%", "%2f", "ü"] {
             let key = Key::order("op", part);
             let rest = Prefix::under(Kind::Order, &["op"]).rest(key.as_str());

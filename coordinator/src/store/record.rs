@@ -21,7 +21,7 @@ pub(crate) struct Record {
 }
 
 /// The format version.
-const FORM: u8 = 1;
+const FORMAT_VERSION: u8 = 1;
 /// 64 bits detect corruption. They do not protect against an attacker.
 const CHECKSUM: usize = 8;
 const HEAD: usize = 1 + CHECKSUM + 8;
@@ -30,7 +30,7 @@ impl Record {
     /// The layout is: format version, checksum of (key, revision, value), revision, value.
     pub fn encode(&self, key: &str) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEAD + self.value.len());
-        bytes.push(FORM);
+        bytes.push(FORMAT_VERSION);
         bytes.extend_from_slice(&self.checksum(key));
         bytes.extend_from_slice(&self.revision.0.to_be_bytes());
         bytes.extend_from_slice(&self.value);
@@ -39,7 +39,7 @@ impl Record {
 
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self, StoreError> {
         let damaged = |reason: &str| StoreError::Corrupt(format!("{key}: {reason}"));
-        let [FORM, rest @ ..] = bytes else {
+        let [FORMAT_VERSION, rest @ ..] = bytes else {
             return Err(damaged("unknown record format"));
         };
         let (checksum, rest) = rest

@@ -4,7 +4,7 @@
 use super::disk::{Disk, check_space, sync_folder, wait_for_release};
 use super::lock::Lock;
 use super::record::{Records, Revision};
-use super::{StoreError, export, tail};
+use super::{StoreError, export, wal};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
@@ -25,14 +25,14 @@ pub(crate) struct Opened {
 
 /// The paths in the store's directory.
 #[derive(Clone, Debug)]
-pub(crate) struct Places {
+pub(crate) struct Paths {
     pub folder: PathBuf,
 }
 
-impl Places {
+impl Paths {
     pub fn new(folder: &Path) -> Self {
         let folder = folder.to_owned();
-        Places { folder }
+        Paths { folder }
     }
 
     pub fn database(&self) -> PathBuf {
@@ -48,29 +48,29 @@ impl Places {
     }
 }
 
-pub(crate) fn open(places: &Places) -> Result<Opened, StoreError> {
-    for folder in [&places.folder, &places.exports()] {
+pub(crate) fn open(paths: &Paths) -> Result<Opened, StoreError> {
+    for folder in [&paths.folder, &paths.exports()] {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(folder)
             .map_err(|error| StoreError::io("create", folder, &error))?;
     }
-    let lock = Lock::take(&places.folder)?;
-    export::remove_unfinished(&places.exports())?;
-    remove_import(places)?;
-    let (disk, records) = match attempt(places)? {
-        Attempt::Whole(disk, records) => (compacted(places, disk, &records)?, records),
+    let lock = Lock::take(&paths.folder)?;
+    export::remove_unfinished(&paths.exports())?;
+    remove_import(paths)?;
+    let (disk, records) = match attempt(paths)? {
+        Attempt::Whole(disk, records) => (compacted(paths, disk, &records)?, records),
         Attempt::Damaged(reason, salvaged) => {
-            restore(places, &reason, salvaged)?;
-            Disk::open(&places.database())?
+            restore(paths, &reason, salvaged)?;
+            Disk::open(&paths.database())?
         }
     };
     Ok(Opened {
         disk,
         records,
         lock,
-        notices: notices(&places.folder)?,
+        notices: notices(&paths.folder)?,
     })
 }
 
@@ -80,34 +80,34 @@ enum Attempt {
     Damaged(String, Option<Records>),
 }
 
-fn attempt(places: &Places) -> Result<Attempt, StoreError> {
-    let exports = places.exports();
+fn attempt(paths: &Paths) -> Result<Attempt, StoreError> {
+    let exports = paths.exports();
     let exported = export::list(&exports)?.last().map(|(at, _)| *at);
-    if !places.database().exists() {
+    if !paths.database().exists() {
         // A crash during a restore also leaves this state.
-        if exported.is_some() || !tail::list(&exports)?.is_empty() {
+        if exported.is_some() || !wal::list(&exports)?.is_empty() {
             return Ok(Attempt::Damaged("the database is missing".to_owned(), None));
         }
-        import(places, &Records::default())?;
-        rename(&places.import(), &places.database())?;
-        sync_folder(&places.folder)?;
+        import(paths, &Records::default())?;
+        rename(&paths.import(), &paths.database())?;
+        sync_folder(&paths.folder)?;
     }
-    let (mut disk, mut records) = match Disk::open(&places.database()) {
+    let (mut disk, mut records) = match Disk::open(&paths.database()) {
         Ok(opened) => opened,
         Err(StoreError::Corrupt(reason)) => return Ok(Attempt::Damaged(reason, None)),
         Err(other) => return Err(other),
     };
-    let sequel = tail::after(&exports, records.revision)?;
-    let (reached, promised) = (sequel.reached, sequel.promised.max(disk.target()));
+    let replay = wal::after(&exports, records.revision)?;
+    let (reached, committed) = (replay.reached, replay.committed.max(disk.target()));
     let is_consistent = reached >= disk.target();
     let caught_up = match exported.filter(|at| records.revision < *at) {
         Some(exported) => Err(behind(records.revision, exported)),
-        None if reached < promised => Err(behind(reached, promised)),
+        None if reached < committed => Err(behind(reached, committed)),
         // A killed process may not have synced its last write, which is relied on from now on.
         None if reached == records.revision => disk.sync(),
-        None => disk.write(&records, &sequel.writes, reached),
+        None => disk.write(&records, &replay.writes, reached),
     };
-    records.advance(sequel.writes, reached);
+    records.advance(replay.writes, reached);
     match caught_up {
         Ok(()) => Ok(Attempt::Whole(disk, records)),
         Err(StoreError::Corrupt(reason)) => {
@@ -119,24 +119,20 @@ fn attempt(places: &Places) -> Result<Attempt, StoreError> {
 }
 
 /// sled reuses freed space but never shrinks its file, so this rewrites the database. If that fails, the old one stays in use.
-pub(super) fn compacted(
-    places: &Places,
-    disk: Disk,
-    records: &Records,
-) -> Result<Disk, StoreError> {
-    if !disk.is_mostly_empty(records) || check_space(&places.folder).is_err() {
+pub(super) fn compacted(paths: &Paths, disk: Disk, records: &Records) -> Result<Disk, StoreError> {
+    if !disk.is_mostly_empty(records) || check_space(&paths.folder).is_err() {
         return Ok(disk);
     }
     disk.close()?;
-    let (new, old) = (places.import(), places.database());
-    let exchanged = import(places, records).and_then(|()| {
+    let (new, old) = (paths.import(), paths.database());
+    let exchanged = import(paths, records).and_then(|()| {
         wait_for_release(&old)?;
         wait_for_release(&new)?;
         renameat2(AT_FDCWD, &new, AT_FDCWD, &old, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| StoreError::io("exchange", &old, &errno.into()))
     });
-    sync_folder(&places.folder)?;
-    if let Err(error) = exchanged.and(remove_import(places)) {
+    sync_folder(&paths.folder)?;
+    if let Err(error) = exchanged.and(remove_import(paths)) {
         tracing::warn!(%error, "the database was not compacted");
     }
     Disk::open_known(&old)
@@ -150,25 +146,25 @@ pub(super) fn behind(found: Revision, committed: Revision) -> StoreError {
 }
 
 /// Builds the new database beside the old one and then swaps them, so that a crash at any point loses nothing.
-fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(), StoreError> {
-    let copies = salvaged.into_iter().chain(backup(&places.exports())?);
+fn restore(paths: &Paths, reason: &str, salvaged: Option<Records>) -> Result<(), StoreError> {
+    let copies = salvaged.into_iter().chain(backup(&paths.exports())?);
     let Some(mut records) = copies.max_by_key(|it| it.revision) else {
         return Err(StoreError::Corrupt(format!(
             "{}: {reason}; there is no export to restore from",
-            places.database().display()
+            paths.database().display()
         )));
     };
     let restored = records.revision;
-    let exported = export::list(&places.exports())?.pop().unwrap_or_default().0;
-    let highest = tail::after(&places.exports(), restored)?
-        .promised
+    let exported = export::list(&paths.exports())?.pop().unwrap_or_default().0;
+    let highest = wal::after(&paths.exports(), restored)?
+        .committed
         .max(exported);
     records.revision = Revision(highest.0.saturating_add(GAP));
     // No WAL segment spans the revision gap, so an export is needed.
-    export::write(&places.exports(), &records)?;
-    import(places, &records)?;
-    let database = places.database();
-    let aside = places
+    export::write(&paths.exports(), &records)?;
+    import(paths, &records)?;
+    let database = paths.database();
+    let aside = paths
         .folder
         .join(format!("{DAMAGED}{}", crate::clock::unix_ms()));
     if database.exists() {
@@ -179,16 +175,16 @@ fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(
     let note = format!("{reason}; restored to revision {}", restored.0);
     let path = aside.join(NOTE);
     fs::write(&path, &note).map_err(|error| StoreError::io("write", &path, &error))?;
-    rename(&places.import(), &database)?;
-    sync_folder(&places.folder)?;
+    rename(&paths.import(), &database)?;
+    sync_folder(&paths.folder)?;
     tracing::error!(%note, aside = %aside.display(), "the store was damaged and has been restored");
     Ok(())
 }
 
 /// Creates a store with these records in a directory that does not exist yet.
-pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreError> {
-    let parent = places.folder.parent().unwrap_or(Path::new("/"));
-    let making = Places::new(&places.folder.with_extension("new"));
+pub(crate) fn create(paths: &Paths, mut records: Records) -> Result<(), StoreError> {
+    let parent = paths.folder.parent().unwrap_or(Path::new("/"));
+    let making = Paths::new(&paths.folder.with_extension("new"));
     if making.folder.exists() {
         fs::remove_dir_all(&making.folder)
             .map_err(|error| StoreError::io("remove", &making.folder, &error))?;
@@ -200,17 +196,17 @@ pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreE
     records.revision = Revision(records.revision.0.saturating_add(GAP));
     Disk::create(&making.database(), &records)?;
     sync_folder(&making.folder)?;
-    rename(&making.folder, &places.folder)?;
+    rename(&making.folder, &paths.folder)?;
     sync_folder(parent)
 }
 
 /// Creates a database at the temporary import path.
-fn import(places: &Places, records: &Records) -> Result<(), StoreError> {
-    Disk::create(&places.import(), records)
+fn import(paths: &Paths, records: &Records) -> Result<(), StoreError> {
+    Disk::create(&paths.import(), records)
 }
 
-fn remove_import(places: &Places) -> Result<(), StoreError> {
-    let folder = places.import();
+fn remove_import(paths: &Paths) -> Result<(), StoreError> {
+    let folder = paths.import();
     if folder.exists() {
         fs::remove_dir_all(&folder).map_err(|error| StoreError::io("remove", &folder, &error))?;
     }
@@ -226,8 +222,8 @@ fn backup(exports: &Path) -> Result<Option<Records>, StoreError> {
     let exported = export::newest(exports)?;
     let has_export = exported.is_some();
     let mut records = exported.unwrap_or_default();
-    let sequel = tail::after(exports, records.revision)?;
-    records.advance(sequel.writes, sequel.reached);
+    let replay = wal::after(exports, records.revision)?;
+    records.advance(replay.writes, replay.reached);
     Ok((has_export || records.revision > Revision::default()).then_some(records))
 }
 

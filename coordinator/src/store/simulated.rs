@@ -35,7 +35,7 @@ struct State {
     /// The durable records.
     records: Records,
     /// Counts opens and crashes. Only the latest coordinator's writes succeed.
-    lives: u64,
+    generation: u64,
 }
 
 impl SimulatedDisk {
@@ -48,7 +48,7 @@ impl SimulatedDisk {
 
     /// Simulates a coordinator crash, which loses the writes that are not durable yet.
     pub fn crash(&self) {
-        self.lock().lives += 1;
+        self.lock().generation += 1;
     }
 
     /// Copies the other disk's durable records, as a backup and restore would.
@@ -78,8 +78,8 @@ impl SimulatedDisk {
 
     pub(super) fn open(&self) -> (u64, Records) {
         let mut state = self.lock();
-        state.lives += 1;
-        (state.lives, state.records.clone())
+        state.generation += 1;
+        (state.generation, state.records.clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -87,14 +87,14 @@ impl SimulatedDisk {
     }
 }
 
-struct Life {
+struct SimulatedBackend {
     disk: Arc<SimulatedDisk>,
     number: u64,
     last: Writes,
 }
 
-impl Life {
-    fn asked(&self, job: &Job) -> Duration {
+impl SimulatedBackend {
+    fn write_latency(&self, job: &Job) -> Duration {
         let changes = match job {
             Job::Commit(transaction, _) => transaction.changes.as_slice(),
             Job::Close => &[],
@@ -107,7 +107,7 @@ impl Life {
         (self.disk.latency)(Half::ToDisk, &written.collect::<Vec<_>>())
     }
 
-    fn durable(&mut self) -> Duration {
+    fn ack_latency(&mut self) -> Duration {
         let last = std::mem::take(&mut self.last);
         let written = last.iter().map(|(key, record)| {
             let value = record.as_ref().map(|it| it.value.as_slice());
@@ -117,7 +117,7 @@ impl Life {
     }
 }
 
-impl Backend for Life {
+impl Backend for SimulatedBackend {
     fn write(
         &mut self,
         _: &Records,
@@ -125,7 +125,7 @@ impl Backend for Life {
         revision: Revision,
     ) -> Result<(), StoreError> {
         let mut state = self.disk.lock();
-        if state.lives != self.number {
+        if state.generation != self.number {
             return Err(StoreError::Closed);
         }
         state.records.advance(writes.clone(), revision);
@@ -142,16 +142,16 @@ pub(super) async fn run(
     shared: Arc<Shared>,
     mut jobs: mpsc::Receiver<Job>,
 ) {
-    let mut life = Life {
+    let mut backend = SimulatedBackend {
         disk,
         number,
         last: Writes::new(),
     };
     while let Some(first) = jobs.recv().await {
-        tokio::time::sleep(life.asked(&first)).await;
+        tokio::time::sleep(backend.write_latency(&first)).await;
         let (group, close) = collect(first, &mut jobs);
-        let answers = commit(&mut life, &shared, group);
-        tokio::time::sleep(life.durable()).await;
+        let answers = commit(&mut backend, &shared, group);
+        tokio::time::sleep(backend.ack_latency()).await;
         answer_all(answers);
         if close {
             return;

@@ -1,12 +1,12 @@
 //! Tests of authentication and authorization.
 
-use super::bench::*;
+use super::harness::*;
 use crate::server::problem;
 use quorate_pki::{
     Authority, Identity, KeyRequest, Leaf, Role, TlsMaterial, Usage, anonymous_client_config,
     client_config,
 };
-use quorate_proto::v1::operator_client::OperatorClient;
+
 use quorate_proto::v1::*;
 use std::time::{Duration, SystemTime};
 use tokio::io::AsyncReadExt;
@@ -14,13 +14,13 @@ use tokio::net::TcpStream;
 use tonic::Code;
 
 #[tokio::test]
-async fn roles_are_kept_apart_on_the_wire() {
-    let bench = Bench::new().await;
-    let viewer = bench.user("eve", "viewer").await;
-    let operator = bench.user("otto", "operator").await;
-    let node = bench.node("n1").await;
+async fn roles_are_enforced() {
+    let env = TestEnv::new().await;
+    let viewer = env.user("eve", "viewer").await;
+    let operator = env.user("otto", "operator").await;
+    let node = env.node("n1").await;
 
-    let mut client = bench.operator(&viewer).await;
+    let mut client = env.operator(&viewer).await;
     list_nodes(&mut client).await.unwrap();
     let refused = client
         .create_token(CreateTokenRequest::default())
@@ -34,7 +34,7 @@ async fn roles_are_kept_apart_on_the_wire() {
     );
     assert!(shown.what.contains("viewer/eve"));
 
-    let mut client = bench.operator(&operator).await;
+    let mut client = env.operator(&operator).await;
     client
         .create_token(CreateTokenRequest::default())
         .await
@@ -45,11 +45,11 @@ async fn roles_are_kept_apart_on_the_wire() {
         .unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
 
-    let mut client = bench.operator(&node.material).await;
+    let mut client = env.operator(&node.material).await;
     let refused = list_nodes(&mut client).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     let mut admin_as_agent = TestNode {
-        material: bench.admin.clone(),
+        material: env.admin.clone(),
         ..node
     }
     .client()
@@ -63,18 +63,14 @@ async fn roles_are_kept_apart_on_the_wire() {
 }
 
 #[tokio::test]
-async fn only_certificates_of_this_authority_with_an_identity_count() {
-    let bench = Bench::new().await;
-    let ca_pem = bench.daemon.parts.authority.ca_pem().to_owned();
-    assert!(bench.accepts(client_config(&bench.admin).unwrap()).await);
-    assert!(
-        !bench
-            .accepts(anonymous_client_config(&ca_pem).unwrap())
-            .await
-    );
+async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
+    let env = TestEnv::new().await;
+    let ca_pem = env.daemon.parts.auth.ca_pem().to_owned();
+    assert!(env.accepts(client_config(&env.admin).unwrap()).await);
+    assert!(!env.accepts(anonymous_client_config(&ca_pem).unwrap()).await);
 
     let now = SystemTime::now();
-    let own_key = std::fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
+    let own_key = std::fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
     let ours = Authority::load(&ca_pem, &own_key).unwrap();
     let foreign = Authority::create("other", Duration::from_secs(3600), now).unwrap();
     let admin = Identity::new(Role::Admin, "root").unwrap();
@@ -114,7 +110,7 @@ async fn only_certificates_of_this_authority_with_an_identity_count() {
             ca_bundle_pem: ca_pem.clone(),
         };
         assert_eq!(
-            bench.accepts(client_config(&material).unwrap()).await,
+            env.accepts(client_config(&material).unwrap()).await,
             expected,
             "case {at}"
         );
@@ -122,12 +118,12 @@ async fn only_certificates_of_this_authority_with_an_identity_count() {
 }
 
 #[tokio::test]
-async fn a_revoked_user_is_out_at_once_and_for_good() {
-    let bench = Bench::new().await;
-    let eve = bench.user("eve", "viewer").await;
-    let mut open = bench.operator(&eve).await;
+async fn a_revoked_user_is_rejected_immediately_and_after_a_restart() {
+    let env = TestEnv::new().await;
+    let eve = env.user("eve", "viewer").await;
+    let mut open = env.operator(&eve).await;
     list_nodes(&mut open).await.unwrap();
-    let mut admin = bench.operator(&bench.admin).await;
+    let mut admin = env.operator(&env.admin).await;
     admin
         .revoke_user(RevokeUserRequest {
             name: "eve".to_owned(),
@@ -139,23 +135,22 @@ async fn a_revoked_user_is_out_at_once_and_for_good() {
         (refused.code(), problem(&refused).code.as_str()),
         (Code::Unauthenticated, "unauthenticated-revoked")
     );
-    assert!(!bench.accepts(client_config(&eve).unwrap()).await);
-    let bench = bench.restart().await;
-    assert!(!bench.accepts(client_config(&eve).unwrap()).await);
-    assert!(bench.accepts(client_config(&bench.admin).unwrap()).await);
+    assert!(!env.accepts(client_config(&eve).unwrap()).await);
+    let env = env.restart().await;
+    assert!(!env.accepts(client_config(&eve).unwrap()).await);
+    assert!(env.accepts(client_config(&env.admin).unwrap()).await);
 }
 
 #[tokio::test]
-async fn a_refused_enrolment_says_why_and_is_audited() {
-    let bench = Bench::new().await;
-    let token = bench.token("n1").await;
+async fn a_denied_enrollment_gives_the_reason_and_is_audited() {
+    let env = TestEnv::new().await;
+    let token = env.token("n1").await;
     let key = KeyRequest::generate().unwrap();
-    bench
-        .enroll(&token, enroll_request(&token, "n1", &key))
+    env.enroll(&token, enroll_request(&token, "n1", &key))
         .await
         .unwrap();
     let other = KeyRequest::generate().unwrap();
-    let refused = bench
+    let refused = env
         .enroll(&token, enroll_request(&token, "n1", &other))
         .await
         .unwrap_err();
@@ -163,9 +158,9 @@ async fn a_refused_enrolment_says_why_and_is_audited() {
     assert_eq!(problem(&refused).code, "denied-token-used");
     let mut large = enroll_request(&token, "n1", &key);
     large.csr_pem = "x".repeat(20_000);
-    let refused = bench.enroll(&token, large).await.unwrap_err();
+    let refused = env.enroll(&token, large).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange);
-    let audit = bench.audit().await;
+    let audit = env.audit().await;
     let newest: Vec<_> = audit.iter().map(|entry| entry.what.as_str()).collect();
     assert_eq!(
         newest,
@@ -175,12 +170,12 @@ async fn a_refused_enrolment_says_why_and_is_audited() {
 }
 
 #[tokio::test]
-async fn a_silent_connection_holds_up_nobody_and_is_closed() {
-    let bench = Bench::new().await;
-    let mut silent = TcpStream::connect(bench.daemon.session_address)
+async fn a_silent_connection_blocks_nobody_and_is_closed() {
+    let env = TestEnv::new().await;
+    let mut silent = TcpStream::connect(env.daemon.session_address)
         .await
         .unwrap();
-    assert!(bench.nodes().await.is_empty());
+    assert!(env.nodes().await.is_empty());
     let closed = tokio::time::timeout(Duration::from_secs(12), silent.read(&mut [0; 16])).await;
     assert!(matches!(closed, Ok(Ok(0) | Err(_))), "still open");
 }

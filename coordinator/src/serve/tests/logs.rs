@@ -1,6 +1,6 @@
 //! Tests of log streaming from an agent to an operator.
 
-use super::bench::*;
+use super::harness::*;
 use crate::server::problem;
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
@@ -16,17 +16,17 @@ fn request(node: &str, follow: bool) -> ReadLogsRequest {
     }
 }
 
-async fn connect(bench: &Bench, node: &TestNode, logs: bool) -> TestSession {
+async fn connect(env: &TestEnv, node: &TestNode, logs: bool) -> TestSession {
     let session = node.session().await;
     if logs {
-        session.say(FromAgent::Features(Features { logs })).await;
+        session.send(FromAgent::Features(Features { logs })).await;
     }
     let report = NodeReport {
         host: Some(HostFacts::default()),
         ..NodeReport::default()
     };
-    session.say(FromAgent::Report(Box::new(report))).await;
-    until(|| async { bench.listed("n1").await.host.is_some() }).await;
+    session.send(FromAgent::Report(Box::new(report))).await;
+    until(|| async { env.listed("n1").await.host.is_some() }).await;
     session
 }
 
@@ -50,16 +50,16 @@ async fn reply(session: &mut TestSession, text: &str) -> LogQuery {
         }),
         problem: None,
     };
-    session.say(FromAgent::LogReply(Box::new(reply))).await;
+    session.send(FromAgent::LogReply(Box::new(reply))).await;
     query
 }
 
 #[tokio::test]
 async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
-    let mut session = connect(&bench, &node, true).await;
-    let mut operator = bench.operator(&bench.user("otto", "operator").await).await;
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
+    let mut session = connect(&env, &node, true).await;
+    let mut operator = env.operator(&env.user("otto", "operator").await).await;
     let call = operator.read_logs(request("n1", true));
     let (pages, query) = tokio::join!(call, reply(&mut session, "one"));
     assert_eq!(query.tail, quorate_proto::limits::LOG_LINES);
@@ -67,12 +67,12 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
     assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "one");
 
     drop(session);
-    let mut session = connect(&bench, &node, true).await;
+    let mut session = connect(&env, &node, true).await;
     assert_eq!(reply(&mut session, "two").await.cursor, "one");
     assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "two");
 
-    let mut admin = bench.operator(&bench.admin).await;
-    let mut audit = bench.audit().await;
+    let mut admin = env.operator(&env.admin).await;
+    let mut audit = env.audit().await;
     audit.retain(|entry| entry.what == "logs");
     let audit: Vec<_> = audit.iter().map(|it| (&*it.who, &*it.detail)).collect();
     assert_eq!(audit, [("operator/otto", "kube-apiserver of n1, followed")]);
@@ -84,15 +84,15 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
 
 #[tokio::test]
 async fn a_node_that_cannot_send_logs_is_named_with_the_reason() {
-    let bench = Bench::new().await;
-    let admin = bench.operator(&bench.admin).await;
+    let env = TestEnv::new().await;
+    let admin = env.operator(&env.admin).await;
     let code = async || {
         let mut admin = admin.clone();
         problem(&admin.read_logs(request("n1", false)).await.unwrap_err()).code
     };
     assert_eq!(code().await, "missing-node");
-    let node = bench.node("n1").await;
+    let node = env.node("n1").await;
     assert_eq!(code().await, "agent-away");
-    let _session = connect(&bench, &node, false).await;
+    let _session = connect(&env, &node, false).await;
     assert_eq!(code().await, "agent-too-old");
 }

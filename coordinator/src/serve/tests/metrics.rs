@@ -1,6 +1,6 @@
 //! Tests of the metrics and health endpoints over a real connection.
 
-use super::bench::*;
+use super::harness::*;
 use crate::serve::metrics_listener;
 use crate::store::Store;
 use quorate_proto::v1::agent_message::Message as FromAgent;
@@ -12,19 +12,19 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Returns the whole response, which is empty if the server closed the connection.
-async fn ask(bench: &Bench, request: &str) -> String {
-    let address = bench.daemon.metrics_address.unwrap();
+async fn ask(env: &TestEnv, request: &str) -> String {
+    let address = env.daemon.metrics_address.unwrap();
     let mut stream = TcpStream::connect(address).await.unwrap();
     // The server may close the connection before the whole request is written.
     let _ = stream.write_all(request.as_bytes()).await;
     let mut answer = Vec::new();
     let read = stream.read_to_end(&mut answer);
-    let _ = timeout(LIMIT, read).await.expect("no answer");
+    let _ = timeout(TIMEOUT, read).await.expect("no answer");
     String::from_utf8(answer).unwrap()
 }
 
-async fn get(bench: &Bench, path: &str) -> String {
-    ask(bench, &format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await
+async fn get(env: &TestEnv, path: &str) -> String {
+    ask(env, &format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await
 }
 
 fn certificate(kind: &str, place: &str, not_after_unix: i64) -> CertificateInfo {
@@ -37,10 +37,10 @@ fn certificate(kind: &str, place: &str, not_after_unix: i64) -> CertificateInfo 
 }
 
 #[tokio::test]
-async fn a_scrape_tells_of_nodes_and_their_certificates() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
-    let other = bench.node("n2").await;
+async fn a_scrape_reports_nodes_and_their_certificates() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
+    let other = env.node("n2").await;
     let session = node.session().await;
     let mut unreadable = certificate("etcd-peer", "/pe\"er.crt", 0);
     unreadable.problem = Some(Problem::new("certificate", "garbage"));
@@ -55,16 +55,16 @@ async fn a_scrape_tells_of_nodes_and_their_certificates() {
         ],
         ..NodeReport::default()
     };
-    session.say(FromAgent::Report(Box::new(report))).await;
-    until(|| async { get(&bench, "/metrics").await.contains("api-server") }).await;
-    let answer = get(&bench, "/metrics").await;
+    session.send(FromAgent::Report(Box::new(report))).await;
+    until(|| async { get(&env, "/metrics").await.contains("api-server") }).await;
+    let answer = get(&env, "/metrics").await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     assert!(
         answer.contains("content-type: text/plain; version=0.0.4; charset=utf-8\r\n"),
         "{answer}"
     );
     let end = |node: &TestNode| {
-        let record = bench.daemon.parts.authority.node(&node.id).unwrap();
+        let record = env.daemon.parts.auth.node(&node.id).unwrap();
         record.unwrap().certificate_expires_unix
     };
     let (issued, other) = (end(&node), end(&other));
@@ -73,8 +73,8 @@ async fn a_scrape_tells_of_nodes_and_their_certificates() {
         "quorate_agents_connected 1".to_owned(),
         "quorate_agents_enrolled 2".to_owned(),
         "# TYPE quorate_certificate_expiry_timestamp_seconds gauge".to_owned(),
-        ends("api-server", 1_800_000_000),
-        ends("agent", issued.min(other)),
+        expiry_line("api-server", 1_800_000_000),
+        expiry_line("agent", issued.min(other)),
         "quorate_certificate_unreadable{cluster=\"\",node=\"n1\",kind=\"etcd-peer\",place=\"/pe\\\"er.crt\"} 1".to_owned(),
     ] {
         assert!(answer.lines().any(|found| found == line), "{line}\n{answer}");
@@ -85,16 +85,16 @@ async fn a_scrape_tells_of_nodes_and_their_certificates() {
         1,
         "an unknown expiry is not exported"
     );
-    bench.revoke_node("n1").await;
-    let answer = get(&bench, "/metrics").await;
+    env.revoke_node("n1").await;
+    let answer = get(&env, "/metrics").await;
     assert!(!answer.contains("node=\"n1\""), "{answer}");
     assert!(answer.contains("\nquorate_agents_enrolled 1\n"), "{answer}");
 }
 
 #[tokio::test]
 async fn an_operator_sees_the_coordinators_own_certificates() {
-    let bench = Bench::new().await;
-    let admin = &mut bench.operator(&bench.admin).await;
+    let env = TestEnv::new().await;
+    let admin = &mut env.operator(&env.admin).await;
     let shown = admin.show_certificates(ShowCertificatesRequest::default());
     let shown = shown.await.unwrap().into_inner().certificates;
     let kinds: Vec<_> = shown
@@ -110,7 +110,7 @@ async fn an_operator_sees_the_coordinators_own_certificates() {
     assert_eq!(kinds, [own("ca", false), own("server", true)]);
 }
 
-fn ends(kind: &str, unix: i64) -> String {
+fn expiry_line(kind: &str, unix: i64) -> String {
     format!("quorate_certificate_expiry_timestamp_seconds{{cluster=\"\",kind=\"{kind}\"}} {unix}")
 }
 
@@ -129,12 +129,12 @@ fn named(text: &str) -> BTreeSet<&str> {
 
 /// The manual lists exactly the exported metrics, and the Grafana dashboard and the alerts use no others.
 #[tokio::test]
-async fn what_is_exposed_is_what_others_are_told() {
+async fn the_manual_dashboard_and_alerts_match_the_exported_metrics() {
     const MANUAL: &str = include_str!("../../../../packaging/man/coordinator/quorate-metrics.7");
     const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/grafana-dashboard.json");
     const ALERTS: &str = include_str!("../../../../packaging/monitoring/prometheus-alerts.yaml");
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let session = node.session().await;
     let mut unreadable = certificate("ca", "/ca.crt", 0);
     unreadable.problem = Some(Problem::new("certificate", "garbage"));
@@ -142,9 +142,9 @@ async fn what_is_exposed_is_what_others_are_told() {
         certificates: vec![unreadable],
         ..NodeReport::default()
     };
-    session.say(FromAgent::Report(Box::new(report))).await;
-    until(|| async { get(&bench, "/metrics").await.contains("/ca.crt") }).await;
-    let answer = get(&bench, "/metrics").await;
+    session.send(FromAgent::Report(Box::new(report))).await;
+    until(|| async { get(&env, "/metrics").await.contains("/ca.crt") }).await;
+    let answer = get(&env, "/metrics").await;
     let exposed = exposed(&answer);
     assert_eq!(named(MANUAL), exposed);
     let dashboard: serde_json::Value = serde_json::from_str(DASHBOARD).unwrap();
@@ -170,29 +170,29 @@ async fn what_is_exposed_is_what_others_are_told() {
 }
 
 #[tokio::test]
-async fn health_is_that_of_the_store() {
-    let bench = Bench::new().await;
-    let answer = get(&bench, "/healthz").await;
+async fn health_depends_on_the_store() {
+    let env = TestEnv::new().await;
+    let answer = get(&env, "/healthz").await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     assert!(answer.ends_with("\r\n\r\nok\n"), "{answer}");
-    let bench = bench.restart().await;
-    bench.daemon.parts.store.close().await;
-    let answer = get(&bench, "/healthz").await;
+    let env = env.restart().await;
+    env.daemon.parts.store.close().await;
+    let answer = get(&env, "/healthz").await;
     assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
     assert!(answer.ends_with("the store is closed\n"), "{answer}");
-    let answer = get(&bench, "/livez").await;
+    let answer = get(&env, "/livez").await;
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
 }
 
 #[tokio::test]
 async fn a_superseded_coordinator_is_not_healthy() {
-    let old = Bench::new().await;
-    let (new, _) = Bench::restored(&old.backup().await).await;
-    let newer = &new.daemon.parts.tenure;
+    let old = TestEnv::new().await;
+    let (new, _) = TestEnv::restored(&old.backup().await).await;
+    let newer = &new.daemon.parts.epoch;
     old.daemon
         .parts
-        .tenure
-        .heard("n1", newer.epoch(), &newer.proof())
+        .epoch
+        .heard("n1", newer.current(), &newer.proof())
         .await;
     let answer = get(&old, "/healthz").await;
     assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
@@ -200,7 +200,7 @@ async fn a_superseded_coordinator_is_not_healthy() {
 
 #[tokio::test]
 async fn nothing_else_is_served() {
-    let bench = Bench::new().await;
+    let env = TestEnv::new().await;
     for (request, want) in [
         (
             "GET / HTTP/1.1\r\nhost: x\r\n\r\n".to_owned(),
@@ -230,13 +230,13 @@ async fn nothing_else_is_served() {
             "HTTP/1.1 4",
         ),
     ] {
-        let answer = ask(&bench, &request).await;
+        let answer = ask(&env, &request).await;
         let start: String = request.chars().take(30).collect();
         // An oversized request may be closed without a response.
         let cut = answer.is_empty() && request.len() > 10_000;
         assert!(answer.starts_with(want) || cut, "{start}: {answer}");
     }
-    let head = ask(&bench, "HEAD /metrics HTTP/1.1\r\nhost: x\r\n\r\n").await;
+    let head = ask(&env, "HEAD /metrics HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert!(
         head.starts_with("HTTP/1.1 200 ") && head.ends_with("\r\n\r\n"),
         "{head}"
@@ -244,7 +244,7 @@ async fn nothing_else_is_served() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_told() {
+async fn a_port_in_use_causes_a_notice() {
     let holder = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address: SocketAddr = holder.local_addr().unwrap();
     let store = Store::in_memory();

@@ -1,9 +1,9 @@
 //! Tests of a node's lifecycle, from enrollment to revocation.
 
-use super::bench::*;
+use super::harness::*;
 use crate::server::operator::OperatorService;
 use crate::server::{Caller, Peer};
-use quorate_pki::{Identity, KeyRequest, Role, client_config};
+use quorate_pki::{Identity, Role, client_config};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::operator_server::Operator;
@@ -16,14 +16,14 @@ use tonic::Code;
 
 #[tokio::test]
 async fn a_session_shows_in_the_list() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
-    assert!(!bench.listed("n1").await.connected);
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
+    assert!(!env.listed("n1").await.connected);
     let mut session = node.open(&node.id).await;
     let Some(ToAgent::Welcome(welcome)) = session.next().await else {
         panic!("no welcome");
     };
-    assert_eq!(welcome.epoch, bench.daemon.parts.tenure.epoch());
+    assert_eq!(welcome.epoch, env.daemon.parts.epoch.current());
     assert_eq!(welcome.endpoints, ["localhost:7443"]);
     let report = NodeReport {
         sequence: 1,
@@ -38,9 +38,9 @@ async fn a_session_shows_in_the_list() {
         }),
         ..NodeReport::default()
     };
-    session.say(FromAgent::Report(Box::new(report))).await;
-    until(|| async { bench.listed("n1").await.host.is_some() }).await;
-    let listed = bench.listed("n1").await;
+    session.send(FromAgent::Report(Box::new(report))).await;
+    until(|| async { env.listed("n1").await.host.is_some() }).await;
+    let listed = env.listed("n1").await;
     assert!(listed.connected && listed.last_seen_unix_ms > 0);
     let host = listed.host.unwrap();
     assert_eq!((listed.agent_version.as_str(), host.cpus), ("1.2.3", 3));
@@ -52,54 +52,54 @@ async fn a_session_shows_in_the_list() {
         sequence: 7,
         unix_ms: 1,
     };
-    session.say(FromAgent::Heartbeat(beat)).await;
+    session.send(FromAgent::Heartbeat(beat)).await;
     assert_eq!(session.next().await, Some(ToAgent::Heard(beat)));
 
-    session.say(FromAgent::Goodbye(Goodbye::default())).await;
+    session.send(FromAgent::Goodbye(Goodbye::default())).await;
     assert_eq!(session.next().await, None);
-    until(|| async { !bench.listed("n1").await.connected }).await;
+    until(|| async { !env.listed("n1").await.connected }).await;
 }
 
 #[tokio::test]
 async fn a_newer_session_ends_the_older_one() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let mut old = node.session().await;
     let mut new = node.session().await;
     assert_eq!(old.next().await, None);
-    until(|| async { bench.listed("n1").await.connected }).await;
+    until(|| async { env.listed("n1").await.connected }).await;
     let acknowledge = Acknowledge { id: "x".to_owned() };
     let message = CoordinatorMessage {
         message: Some(ToAgent::Acknowledge(acknowledge.clone())),
     };
-    bench.daemon.parts.sessions.send("n1", message).unwrap();
+    env.daemon.parts.sessions.send("n1", message).unwrap();
     assert_eq!(new.next().await, Some(ToAgent::Acknowledge(acknowledge)));
 }
 
 #[tokio::test]
 async fn a_hello_of_another_node_is_refused() {
-    let bench = Bench::new().await;
-    let (one, two) = (bench.node("n1").await, bench.node("n2").await);
+    let env = TestEnv::new().await;
+    let (one, two) = (env.node("n1").await, env.node("n2").await);
     let mut session = one.open(&two.id).await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert_eq!(session.next().await, None);
-    assert!(!bench.listed("n1").await.connected && !bench.listed("n2").await.connected);
+    assert!(!env.listed("n1").await.connected && !env.listed("n2").await.connected);
 }
 
 #[tokio::test]
-async fn a_node_is_out_though_the_caller_left_during_the_commit() {
-    let bench = Bench::new().await;
-    let mut session = bench.node("n1").await.session().await;
+async fn a_revocation_completes_if_the_caller_disconnects() {
+    let env = TestEnv::new().await;
+    let mut session = env.node("n1").await.session().await;
     let mut request = tonic::Request::new(RevokeNodeRequest { name: "n1".into() });
     request.extensions_mut().insert(Peer {
-        address: bench.daemon.session_address,
+        address: env.daemon.session_address,
         caller: Some(Arc::new(Caller {
             identity: Identity::new(Role::Admin, "alice").unwrap(),
             serial: String::new(),
             expires: std::time::SystemTime::now(),
         })),
     });
-    let service = OperatorService::new(bench.daemon.parts.clone(), Default::default());
+    let service = OperatorService::new(env.daemon.parts.clone(), Default::default());
     tokio::select! {
         biased;
         _ = service.revoke_node(request) => panic!("the call finished before it was dropped"),
@@ -109,26 +109,26 @@ async fn a_node_is_out_though_the_caller_left_during_the_commit() {
 }
 
 #[tokio::test]
-async fn a_revoked_node_is_out_at_once() {
-    let bench = Bench::new().await;
-    let mut node = bench.node("n1").await;
+async fn a_revoked_node_is_disconnected_immediately() {
+    let env = TestEnv::new().await;
+    let mut node = env.node("n1").await;
     let mut session = node.session().await;
     let mut client = node.client().await.unwrap();
 
-    bench.revoke_node("n1").await;
+    env.revoke_node("n1").await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert_eq!(session.next().await, None);
     let refused = client.renew(RenewRequest::default()).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
     assert!(node.renew().await.is_none());
-    let nodes = bench.nodes().await;
+    let nodes = env.nodes().await;
     assert!(nodes.len() == 1 && nodes[0].revoked);
 }
 
 #[tokio::test]
-async fn a_renewed_certificate_serves_as_the_old_one_did() {
-    let bench = Bench::new().await;
-    let mut node = bench.node("n1").await;
+async fn the_old_and_the_renewed_certificate_both_work() {
+    let env = TestEnv::new().await;
+    let mut node = env.node("n1").await;
     let material = node.material.clone();
     node.renew().await.unwrap();
     let renewed = std::mem::replace(&mut node.material, material);
@@ -149,56 +149,56 @@ async fn served(node: &TestNode) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_new_serving_certificate_ends_no_session() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let mut session = node.session().await;
     let before = served(&node).await;
-    let authority = &bench.daemon.parts.authority;
-    authority.replace_server(crate::clock::now()).unwrap();
+    let auth = &env.daemon.parts.auth;
+    auth.replace_server(crate::clock::now()).unwrap();
     assert_ne!(served(&node).await, before);
     let beat = Heartbeat {
         sequence: 7,
         unix_ms: 1,
     };
-    session.say(FromAgent::Heartbeat(beat)).await;
+    session.send(FromAgent::Heartbeat(beat)).await;
     assert_eq!(session.next().await, Some(ToAgent::Heard(beat)));
     // Enrollment also still works on its own port.
-    bench.node("n2").await.session().await;
+    env.node("n2").await.session().await;
 }
 
 #[tokio::test]
 async fn a_stop_says_goodbye_and_a_start_has_a_higher_epoch() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let mut session = node.session().await;
-    let before = bench.daemon.parts.tenure.epoch();
-    let bench = bench.restart().await;
+    let before = env.daemon.parts.epoch.current();
+    let env = env.restart().await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert_eq!(session.next().await, None);
-    assert!(bench.daemon.parts.tenure.epoch() > before);
+    assert!(env.daemon.parts.epoch.current() > before);
     let node = TestNode {
-        address: bench.daemon.session_address,
+        address: env.daemon.session_address,
         ..node
     };
     let _session = node.session().await;
-    until(|| async { bench.listed("n1").await.connected }).await;
+    until(|| async { env.listed("n1").await.connected }).await;
 }
 
 #[tokio::test]
 async fn an_old_copy_of_the_state_is_noticed() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let session = node.session().await;
     drop(session);
-    assert!(bench.daemon.parts.store.notices().is_empty());
+    assert!(env.daemon.parts.store.notices().is_empty());
 
     let hello = Hello {
         node_id: node.id.clone(),
         highest_epoch: u64::MAX,
         ..Hello::default()
     };
-    node.say_hello(hello).await.next().await;
-    let notices = bench.daemon.parts.store.notices();
+    node.send_hello(hello).await.next().await;
+    let notices = env.daemon.parts.store.notices();
     assert!(
         notices.len() == 1 && notices[0].contains("newer coordinator"),
         "{notices:?}"
@@ -206,16 +206,16 @@ async fn an_old_copy_of_the_state_is_noticed() {
 }
 
 #[tokio::test]
-async fn lists_come_in_pages_and_by_what_is_asked() {
-    let bench = Bench::new().await;
+async fn lists_are_paginated_and_filtered() {
+    let env = TestEnv::new().await;
     let mut nodes = Vec::new();
     for name in ["w3", "w1", "cp1", "w2", "w4"] {
-        nodes.push(bench.node(name).await);
+        nodes.push(env.node(name).await);
     }
     let _session = nodes[1].session().await;
-    until(|| async { bench.listed("w1").await.connected }).await;
-    let mut admin = bench.operator(&bench.admin).await;
-    bench.revoke_node("w4").await;
+    until(|| async { env.listed("w1").await.connected }).await;
+    let mut admin = env.operator(&env.admin).await;
+    env.revoke_node("w4").await;
     let mut list = async |name: &str, state: &str, page_size, page_token: &str| {
         let request = ListNodesRequest {
             name: name.into(),
@@ -274,13 +274,13 @@ async fn lists_come_in_pages_and_by_what_is_asked() {
 }
 
 #[tokio::test]
-async fn tokens_come_in_pages_and_by_what_is_asked() {
-    let bench = Bench::new().await;
-    bench.node("w1").await;
+async fn tokens_are_paginated_and_filtered() {
+    let env = TestEnv::new().await;
+    env.node("w1").await;
     for name in ["w2", "cp1"] {
-        bench.token(name).await;
+        env.token(name).await;
     }
-    let mut admin = bench.operator(&bench.admin).await;
+    let mut admin = env.operator(&env.admin).await;
     for (node, state, expected) in [
         ("", "", "cp1 w1 w2"),
         ("w*", "", "w1 w2"),

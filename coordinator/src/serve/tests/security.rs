@@ -2,7 +2,7 @@
 
 mod certificates;
 mod floods;
-mod private;
+mod permissions;
 mod roles;
 mod secrets;
 mod storms;

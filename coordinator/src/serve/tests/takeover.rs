@@ -1,6 +1,6 @@
 //! Tests of restoring a coordinator on another machine while the old one still runs.
 
-use super::bench::*;
+use super::harness::*;
 use crate::backup::{self, Restoring, restore};
 use crate::engine::records::{ClusterRecord, OperationRecord, OrderRecord};
 use crate::store::{Key, Kind, Prefix, Transaction};
@@ -29,9 +29,9 @@ async fn welcome(node: &TestNode) -> Welcome {
     }
 }
 
-fn at(node: &TestNode, bench: &Bench) -> TestNode {
+fn at(node: &TestNode, env: &TestEnv) -> TestNode {
     TestNode {
-        address: bench.daemon.session_address,
+        address: env.daemon.session_address,
         id: node.id.clone(),
         material: node.material.clone(),
     }
@@ -49,32 +49,32 @@ fn hello(node: &TestNode, heard: &Welcome, telling: bool) -> Hello {
 }
 
 #[tokio::test]
-async fn a_backup_under_load_holds_what_was_acknowledged_before_it() {
-    let bench = Arc::new(Bench::new().await);
+async fn a_backup_under_load_contains_all_acknowledged_commits() {
+    let env = Arc::new(TestEnv::new().await);
     let stop = Arc::new(AtomicBool::new(false));
     let callers: Vec<_> = (0..CALLERS)
         .map(|number| {
-            let (bench, stop) = (Arc::clone(&bench), Arc::clone(&stop));
+            let (env, stop) = (Arc::clone(&env), Arc::clone(&stop));
             tokio::spawn(async move {
                 let mut made = BTreeSet::new();
                 while !stop.load(Ordering::Relaxed) {
-                    made.insert(bench.token(&format!("n{number}")).await.id);
+                    made.insert(env.token(&format!("n{number}")).await.id);
                 }
                 made
             })
         })
         .collect();
-    let tokens = || bench.daemon.parts.authority.tokens().unwrap();
+    let tokens = || env.daemon.parts.auth.tokens().unwrap();
     until(|| async { tokens().len() > 10 }).await;
     let before: BTreeSet<String> = tokens().into_iter().map(|token| token.id).collect();
-    let file = bench.backup().await;
+    let file = env.backup().await;
     stop.store(true, Ordering::Relaxed);
     let mut all = BTreeSet::new();
     for caller in callers {
         all.extend(caller.await.unwrap());
     }
-    let (new, report) = Bench::restored(&file).await;
-    let there = new.daemon.parts.authority.tokens().unwrap();
+    let (new, report) = TestEnv::restored(&file).await;
+    let there = new.daemon.parts.auth.tokens().unwrap();
     assert_eq!(report.tokens, there.len());
     assert!(there.iter().all(|token| token.revoked_unix.is_some()));
     let there: BTreeSet<String> = there.into_iter().map(|token| token.id).collect();
@@ -84,29 +84,29 @@ async fn a_backup_under_load_holds_what_was_acknowledged_before_it() {
     );
     assert!(there.is_subset(&all), "the backup has an unknown token");
     // Both audit logs record the backup.
-    for one in [&*bench, &new] {
+    for one in [&*env, &new] {
         let audit = one.daemon.parts.store.audit(usize::MAX).unwrap();
         assert!(audit.iter().any(|(_, line)| line.what == "backup"));
     }
 }
 
 #[tokio::test]
-async fn nodes_find_the_new_one_and_the_old_one_steps_back() {
-    let old = Bench::new().await;
+async fn a_restored_coordinator_supersedes_the_old_one() {
+    let old = TestEnv::new().await;
     let (one, two) = (old.node("n1").await, old.node("n2").await);
     let file = old.backup().await;
     let mut still_there = two.session().await;
-    let (new, report) = Bench::restored(&file).await;
-    assert_eq!(report.pin, old.daemon.parts.authority.pin());
+    let (new, report) = TestEnv::restored(&file).await;
+    assert_eq!(report.pin, old.daemon.parts.auth.pin());
 
     // The new coordinator accepts the existing certificate.
     let heard = welcome(&at(&one, &new)).await;
-    assert_eq!(heard.epoch, new.daemon.parts.tenure.epoch());
-    assert!(heard.epoch > old.daemon.parts.tenure.epoch());
+    assert_eq!(heard.epoch, new.daemon.parts.epoch.current());
+    assert!(heard.epoch > old.daemon.parts.epoch.current());
     until(|| async { new.listed("n1").await.host.is_none() }).await;
 
     // The hello tells the old coordinator that it is superseded.
-    let mut session = one.say_hello(hello(&one, &heard, true)).await;
+    let mut session = one.send_hello(hello(&one, &heard, true)).await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert!(matches!(
         still_there.next().await,
@@ -134,7 +134,7 @@ async fn nodes_find_the_new_one_and_the_old_one_steps_back() {
 
     // It stays superseded after a restart, and can still be backed up.
     let old = old.restart().await;
-    assert!(old.daemon.parts.tenure.epoch() < heard.epoch);
+    assert!(old.daemon.parts.epoch.current() < heard.epoch);
     let mut admin = old.operator(&old.admin).await;
     let refused = admin.create_token(CreateTokenRequest::default()).await;
     assert_eq!(code(&refused.unwrap_err()), "refused-superseded");
@@ -146,32 +146,32 @@ async fn nodes_find_the_new_one_and_the_old_one_steps_back() {
 }
 
 #[tokio::test]
-async fn a_node_without_proof_supersedes_nobody() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+async fn an_epoch_without_proof_does_not_supersede() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let heard = welcome(&node).await;
     let forged = Welcome {
         epoch: u64::MAX,
         ..heard
     };
-    let mut session = node.say_hello(hello(&node, &forged, false)).await;
+    let mut session = node.send_hello(hello(&node, &forged, false)).await;
     assert!(matches!(session.next().await, Some(ToAgent::Welcome(_))));
-    bench.token("n2").await;
+    env.token("n2").await;
 }
 
 #[tokio::test]
-async fn the_one_that_was_superseded_can_be_brought_back() {
-    let old = Bench::new().await;
+async fn a_superseded_coordinator_can_be_restored() {
+    let old = TestEnv::new().await;
     let node = old.node("n1").await;
-    let (new, _) = Bench::restored(&old.backup().await).await;
+    let (new, _) = TestEnv::restored(&old.backup().await).await;
     let heard = welcome(&at(&node, &new)).await;
-    node.say_hello(hello(&node, &heard, true))
+    node.send_hello(hello(&node, &heard, true))
         .await
         .next()
         .await;
     new.daemon.stop().await;
-    let (again, _) = Bench::restored(&old.backup().await).await;
-    assert!(again.daemon.parts.tenure.newer().is_none());
+    let (again, _) = TestEnv::restored(&old.backup().await).await;
+    assert!(again.daemon.parts.epoch.newer().is_none());
     let last = welcome(&at(&node, &again)).await;
     assert!(last.epoch >> EPOCH_TENURE_SHIFT >= heard.epoch >> EPOCH_TENURE_SHIFT);
     again.token("n2").await;
@@ -188,11 +188,11 @@ fn cluster() -> serde_json::Value {
 }
 
 #[tokio::test]
-async fn revisions_of_cluster_files_go_on_above_what_agents_may_have_seen() {
-    let old = Bench::new().await;
+async fn a_restore_raises_cluster_revisions() {
+    let old = TestEnv::new().await;
     let put = Transaction::new().put(Key::cluster("db"), &cluster());
     old.daemon.parts.store.commit(put).await.unwrap();
-    let (new, report) = Bench::restored(&old.backup().await).await;
+    let (new, report) = TestEnv::restored(&old.backup().await).await;
     assert_eq!(report.clusters, ["db"]);
     let cluster: ClusterRecord = new
         .daemon
@@ -206,8 +206,8 @@ async fn revisions_of_cluster_files_go_on_above_what_agents_may_have_seen() {
 
 /// The cluster was started, and its third machine joined, after the backup.
 #[tokio::test]
-async fn no_word_of_the_day_of_the_backup_is_obeyed_again() {
-    let old = Bench::new().await;
+async fn a_restore_discards_work_in_progress() {
+    let old = TestEnv::new().await;
     let mut record = cluster();
     record["dirty"] = serde_json::json!(["n3"]);
     record["operation"] = serde_json::json!("o1");
@@ -229,7 +229,7 @@ async fn no_word_of_the_day_of_the_backup_is_obeyed_again() {
         .put(Key::operation("o1"), &operation)
         .put(Key::order("db", "1"), &order);
     old.daemon.parts.store.commit(put).await.unwrap();
-    let (new, _) = Bench::restored(&old.backup().await).await;
+    let (new, _) = TestEnv::restored(&old.backup().await).await;
     let store = &new.daemon.parts.store;
     let cluster: ClusterRecord = store.read(&Key::cluster("db")).unwrap().unwrap();
     assert_eq!(cluster.founder.as_deref(), Some("n1"));
@@ -241,8 +241,8 @@ async fn no_word_of_the_day_of_the_backup_is_obeyed_again() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_changes_nothing() {
-    let old = Bench::new().await;
+async fn a_failed_restore_changes_nothing() {
+    let old = TestEnv::new().await;
     let file = old.backup().await;
     let bytes = std::fs::read(&file).unwrap();
     let folder = tempfile::tempdir().unwrap();

@@ -1,6 +1,6 @@
 //! Tests of artifact uploads and downloads.
 
-use super::bench::*;
+use super::harness::*;
 use crate::artifacts::tests::header_of;
 use crate::server::problem;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
@@ -24,16 +24,16 @@ fn header(content: &[u8]) -> ArtifactRef {
 }
 
 #[tokio::test]
-async fn what_was_added_is_fetched_from_any_offset() {
-    let bench = Bench::new().await;
+async fn an_upload_can_be_downloaded_from_any_offset() {
+    let env = TestEnv::new().await;
     let content = content();
     let header = header(&content);
     let digest = header.digest.clone();
     for already_there in [false, true] {
-        let added = bench.upload(header.clone(), &content).await.unwrap();
+        let added = env.upload(header.clone(), &content).await.unwrap();
         assert_eq!(added.already_there, already_there);
     }
-    let mut admin = bench.operator(&bench.admin).await;
+    let mut admin = env.operator(&env.admin).await;
     let listed = admin
         .list_artifacts(ListArtifactsRequest {})
         .await
@@ -48,7 +48,7 @@ async fn what_was_added_is_fetched_from_any_offset() {
         }]
     );
 
-    let node = bench.node("n1").await;
+    let node = env.node("n1").await;
     let mut client = node.client().await.unwrap();
     for offset in [0, 5, ARTIFACT_CHUNK_BYTES, content.len()] {
         let request = FetchArtifactRequest {
@@ -65,9 +65,9 @@ async fn what_was_added_is_fetched_from_any_offset() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said_so() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+async fn unknown_digests_are_not_found() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let mut client = node.client().await.unwrap();
     for digest in ["sha256:../../ca/ca.key", "", &header(b"x").digest] {
         let request = FetchArtifactRequest {
@@ -81,11 +81,11 @@ async fn what_is_not_there_is_said_so() {
 
 #[tokio::test]
 async fn a_wrong_upload_is_refused() {
-    let bench = Bench::new().await;
+    let env = TestEnv::new().await;
     let content = content();
-    let refused = bench.upload(header(b"other"), &content).await.unwrap_err();
+    let refused = env.upload(header(b"other"), &content).await.unwrap_err();
     assert_eq!(problem(&refused).code, "invalid-content");
-    let mut operator = bench.operator(&bench.admin).await;
+    let mut operator = env.operator(&env.admin).await;
     let headless = upload_part(Part::Data(content));
     let refused = operator
         .add_artifact(tokio_stream::iter([headless]))

@@ -1,7 +1,7 @@
 //! Streams artifacts to nodes.
 
 use crate::artifacts::Artifacts;
-use crate::server::gate::{Bound, Gate, Pass};
+use crate::server::limits::{Bound, Limiter, Permit};
 use crate::server::status::to_status;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::{ArtifactChunk, Problem};
@@ -20,43 +20,43 @@ use tonic::Status;
 /// restart. One node can never hold more than half of the send permits, even if it reads nothing.
 const OPEN: Bound = Bound::new(8192, 16);
 /// The number of files sent concurrently. Each buffers a few chunks, about 100 MiB in total.
-const AT_A_TIME: usize = 128;
+const MAX_SENDING: usize = 128;
 /// Chunks read ahead of the network.
 const AHEAD: usize = 1;
 /// A receiver that reads no chunk for this long loses its permit. It can resume from its offset.
-const STALLED: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A queued download gets an empty chunk this often, because agents treat 30 s of silence as a broken stream.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub type Chunks = ReceiverStream<Result<ArtifactChunk, Status>>;
 
 pub struct Fetches {
     artifacts: Arc<Artifacts>,
-    turns: Arc<Semaphore>,
-    open: Gate<String>,
+    permits: Arc<Semaphore>,
+    open: Limiter<String>,
 }
 
 impl Fetches {
     pub fn new(artifacts: Arc<Artifacts>) -> Self {
         Fetches {
             artifacts,
-            turns: Arc::new(Semaphore::new(AT_A_TIME)),
-            open: Gate::new(OPEN),
+            permits: Arc::new(Semaphore::new(MAX_SENDING)),
+            open: Limiter::new(OPEN),
         }
     }
 
     /// Fails at once if the artifact does not exist. The content follows when a send permit is free.
     pub async fn start(&self, node: &str, digest: &str, offset: u64) -> Result<Chunks, Problem> {
-        let place = self.open.enter(node.to_owned()).ok_or_else(|| {
+        let open = self.open.try_acquire(node.to_owned()).ok_or_else(|| {
             Problem::new("exhausted-downloads", "too many concurrent downloads")
                 .next("wait for running downloads to finish; the agent retries automatically")
         })?;
         let (file, left) = self.artifacts.read(digest, offset).await?;
         let (sender, chunks) = mpsc::channel(AHEAD);
-        let turns = Arc::clone(&self.turns);
+        let permits = Arc::clone(&self.permits);
         tokio::spawn(async move {
-            if let Some(turn) = turn(turns, &sender).await {
-                send(file, left, sender, (turn, place)).await;
+            if let Some(send_permit) = send_permit(permits, &sender).await {
+                send(file, left, sender, (send_permit, open)).await;
             }
         });
         Ok(ReceiverStream::new(chunks))
@@ -64,16 +64,16 @@ impl Fetches {
 }
 
 /// Waits for a send permit. Returns `None` if the receiver disconnects.
-async fn turn(
-    turns: Arc<Semaphore>,
+async fn send_permit(
+    permits: Arc<Semaphore>,
     to: &Sender<Result<ArtifactChunk, Status>>,
 ) -> Option<OwnedSemaphorePermit> {
-    let mut turn = pin!(turns.acquire_owned());
+    let mut send_permit = pin!(permits.acquire_owned());
     loop {
         tokio::select! {
-            turn = &mut turn => return turn.ok(),
+            send_permit = &mut send_permit => return send_permit.ok(),
             () = to.closed() => return None,
-            () = sleep(SIGN_OF_LIFE) => drop(to.try_send(Ok(ArtifactChunk::default()))),
+            () = sleep(KEEP_ALIVE_INTERVAL) => drop(to.try_send(Ok(ArtifactChunk::default()))),
         }
     }
 }
@@ -82,14 +82,14 @@ async fn send(
     mut file: File,
     mut left: u64,
     to: Sender<Result<ArtifactChunk, Status>>,
-    _held: (OwnedSemaphorePermit, Pass<String>),
+    _held: (OwnedSemaphorePermit, Permit<String>),
 ) {
     while left > 0 {
         let chunk = next(&mut file, left).await;
         let failed = chunk.is_err();
         left -= chunk.as_ref().map_or(0, |data| data.len() as u64);
         let chunk = chunk.map(|data| ArtifactChunk { data }).map_err(to_status);
-        let sent = timeout(STALLED, to.send(chunk)).await;
+        let sent = timeout(STALL_TIMEOUT, to.send(chunk)).await;
         if failed || !matches!(sent, Ok(Ok(()))) {
             return;
         }
@@ -111,17 +111,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_for_a_turn_hears_of_us() {
-        let turns = Arc::new(Semaphore::new(0));
+    async fn a_queued_download_gets_keep_alives() {
+        let permits = Arc::new(Semaphore::new(0));
         let (sender, mut chunks) = mpsc::channel::<Result<ArtifactChunk, Status>>(AHEAD);
         let receiver = async {
             for _ in 0..3 {
-                let chunk = timeout(2 * SIGN_OF_LIFE, chunks.recv()).await;
+                let chunk = timeout(2 * KEEP_ALIVE_INTERVAL, chunks.recv()).await;
                 assert!(chunk.unwrap().unwrap().unwrap().data.is_empty());
             }
-            turns.add_permits(1);
+            permits.add_permits(1);
         };
-        let (got, ()) = tokio::join!(turn(Arc::clone(&turns), &sender), receiver);
+        let (got, ()) = tokio::join!(send_permit(Arc::clone(&permits), &sender), receiver);
         assert!(got.is_some());
     }
 }

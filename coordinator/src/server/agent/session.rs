@@ -1,12 +1,12 @@
 //! Serves one agent's session. If the stream ends without a goodbye, the agent counts as lost.
 
 use crate::clock;
-use crate::meters::METERS;
-use crate::server::{MAX_AGE, Parts};
+use crate::instruments::INSTRUMENTS;
+use crate::server::{Components, MAX_AGE};
 use crate::sessions::{Node, OutboxSender, SUPERSEDED, Session, goodbye};
 use quorate_proto::limits::{HEARTBEAT_SECONDS, LOST_AFTER_SECONDS};
-use quorate_proto::v1::agent_message::Message as Theirs;
-use quorate_proto::v1::coordinator_message::Message as Ours;
+use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{AgentMessage, CoordinatorMessage, Hello, Problem, Welcome};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const LOST_AFTER: Duration = Duration::from_secs(LOST_AFTER_SECONDS);
 
 /// This task lives as long as the agent is connected, so short-lived futures are boxed to keep it small.
 pub async fn serve(
-    parts: Arc<Parts>,
+    parts: Arc<Components>,
     node: Node,
     address: SocketAddr,
     mut incoming: Streaming<AgentMessage>,
@@ -39,14 +39,14 @@ pub async fn serve(
 
 /// Returns `None` if the session was rejected.
 async fn begin(
-    parts: &Parts,
+    parts: &Components,
     node: Node,
     address: SocketAddr,
     incoming: &mut Streaming<AgentMessage>,
     outbox: OutboxSender,
 ) -> Option<Session> {
     let hello = match timeout(HELLO_TIMEOUT, incoming.message()).await {
-        Ok(received) => greeting(&node, received),
+        Ok(received) => expect_hello(&node, received),
         Err(_) => Err(Problem::new("unavailable-agent", "no hello within 10 s")),
     };
     let hello = match hello {
@@ -58,8 +58,8 @@ async fn begin(
         }
     };
     let (epoch, proof) = (hello.highest_epoch, &hello.epoch_proof);
-    let obeys_newer = parts.tenure.heard(&node.name, epoch, proof).await;
-    if obeys_newer || hello.telling || parts.tenure.newer().is_some() {
+    let follows_newer = parts.epoch.heard(&node.name, epoch, proof).await;
+    if follows_newer || hello.telling || parts.epoch.newer().is_some() {
         let _ = outbox.try_send(Box::new(goodbye(SUPERSEDED)));
         return None;
     }
@@ -68,12 +68,15 @@ async fn begin(
     parts.sessions.open(node, hello, address, outbox).await
 }
 
-fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Result<Hello, Problem> {
+fn expect_hello(
+    node: &Node,
+    received: Result<Option<AgentMessage>, Status>,
+) -> Result<Hello, Problem> {
     let message =
         received.map_err(|status| Problem::new("unavailable-agent", status.to_string()))?;
     match message.and_then(|message| message.message) {
-        Some(Theirs::Hello(hello)) if hello.node_id == node.id => Ok(hello),
-        Some(Theirs::Hello(hello)) => {
+        Some(FromAgent::Hello(hello)) if hello.node_id == node.id => Ok(hello),
+        Some(FromAgent::Hello(hello)) => {
             let claimed: String = hello.node_id.chars().take(64).collect();
             Err(Problem::new(
                 "denied-node",
@@ -82,14 +85,14 @@ fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Resu
             .because(claimed))
         }
         Some(
-            Theirs::Report(_)
-            | Theirs::Heartbeat(_)
-            | Theirs::Accepted(_)
-            | Theirs::Progress(_)
-            | Theirs::Done(_)
-            | Theirs::LogReply(_)
-            | Theirs::Features(_)
-            | Theirs::Goodbye(_),
+            FromAgent::Report(_)
+            | FromAgent::Heartbeat(_)
+            | FromAgent::Accepted(_)
+            | FromAgent::Progress(_)
+            | FromAgent::Done(_)
+            | FromAgent::LogReply(_)
+            | FromAgent::Features(_)
+            | FromAgent::Goodbye(_),
         )
         | None => Err(Problem::new(
             "invalid-hello",
@@ -98,10 +101,10 @@ fn greeting(node: &Node, received: Result<Option<AgentMessage>, Status>) -> Resu
     }
 }
 
-fn welcome(parts: &Parts) -> CoordinatorMessage {
+fn welcome(parts: &Components) -> CoordinatorMessage {
     let welcome = Welcome {
-        epoch: parts.tenure.epoch(),
-        epoch_proof: parts.tenure.proof(),
+        epoch: parts.epoch.current(),
+        epoch_proof: parts.epoch.proof(),
         unix_ms: clock::unix_ms(),
         takes_same_certificates: true,
         heartbeat_seconds: HEARTBEAT_SECONDS,
@@ -112,7 +115,7 @@ fn welcome(parts: &Parts) -> CoordinatorMessage {
             .collect(),
     };
     CoordinatorMessage {
-        message: Some(Ours::Welcome(welcome)),
+        message: Some(ToAgent::Welcome(welcome)),
     }
 }
 
@@ -124,7 +127,7 @@ fn lifetime(random: f64) -> Duration {
 
 /// Returns whether the session ended cleanly.
 async fn listen(
-    parts: &Parts,
+    parts: &Components,
     session: &Session,
     incoming: &mut Streaming<AgentMessage>,
     shutdown: &CancellationToken,
@@ -164,33 +167,33 @@ async fn listen(
         // A newer agent may send unknown message types.
         let Some(message) = message else { continue };
         parts.sessions.heard(session);
-        if let Theirs::Goodbye(_) = message {
+        if let FromAgent::Goodbye(_) = message {
             return true;
         }
         Box::pin(receive(parts, session, message)).await;
     }
 }
 
-async fn receive(parts: &Parts, session: &Session, message: Theirs) {
+async fn receive(parts: &Components, session: &Session, message: FromAgent) {
     match message {
-        Theirs::Report(report) => parts.sessions.report(session, *report),
-        Theirs::Heartbeat(beat) => {
+        FromAgent::Report(report) => parts.sessions.report(session, *report),
+        FromAgent::Heartbeat(beat) => {
             if !parts.sessions.heartbeat(session, beat.unix_ms) {
                 return;
             }
             // The heartbeat is already recorded. If the queue is full, the next one is acknowledged instead.
             let heard = CoordinatorMessage {
-                message: Some(Ours::Heard(beat)),
+                message: Some(ToAgent::Heard(beat)),
             };
             let _ = parts.sessions.send(&session.node.name, heard);
         }
-        Theirs::Accepted(accepted) => METERS.order_accepted(&accepted.id),
-        Theirs::Progress(progress) => parts.sessions.progress(session, progress),
-        Theirs::Done(done) => parts.sessions.done(session, done).await,
-        Theirs::Features(features) => parts.sessions.features(session, features),
-        Theirs::LogReply(reply) => parts.sessions.log_reply(session, *reply),
-        Theirs::Hello(_) => tracing::warn!(node = session.node.name, "ignored a second hello"),
-        Theirs::Goodbye(_) => {}
+        FromAgent::Accepted(accepted) => INSTRUMENTS.order_accepted(&accepted.id),
+        FromAgent::Progress(progress) => parts.sessions.progress(session, progress),
+        FromAgent::Done(done) => parts.sessions.done(session, done).await,
+        FromAgent::Features(features) => parts.sessions.features(session, features),
+        FromAgent::LogReply(reply) => parts.sessions.log_reply(session, *reply),
+        FromAgent::Hello(_) => tracing::warn!(node = session.node.name, "ignored a second hello"),
+        FromAgent::Goodbye(_) => {}
     }
 }
 
@@ -199,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_end_apart_and_before_their_connections() {
+    fn session_lifetimes_are_spread_and_shorter_than_connections() {
         let ends = [0.0, 0.5, 1.0].map(lifetime);
         assert!(ends.is_sorted() && ends[2] < MAX_AGE);
         assert!(ends[2] - ends[0] > Duration::from_secs(10 * 60));

@@ -1,7 +1,7 @@
 //! Uploads, lists and removes artifacts.
 
 use crate::artifacts::{Chunks, Upload};
-use crate::server::Parts;
+use crate::server::Components;
 use crate::server::status::problem;
 use bytes::Bytes;
 use quorate_proto::v1::add_artifact_request::Part;
@@ -10,7 +10,7 @@ use tokio_stream::StreamExt;
 use tonic::Streaming;
 
 pub async fn add(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     mut incoming: Streaming<AddArtifactRequest>,
 ) -> Result<AddArtifactResponse, Problem> {
@@ -19,12 +19,12 @@ pub async fn add(
         .await
         .map_err(|status| problem(&status))?;
     let Some(Part::Header(header)) = first.and_then(|first| first.part) else {
-        return Err(misplaced());
+        return Err(invalid_upload());
     };
     let digest = header.digest.clone();
     let chunks: Chunks<'_> = Box::pin(incoming.map(|part| match part.map(|part| part.part) {
         Ok(Some(Part::Data(data))) => Ok(Bytes::from(data)),
-        Ok(Some(Part::Header(_)) | None) => Err(misplaced()),
+        Ok(Some(Part::Header(_)) | None) => Err(invalid_upload()),
         Err(status) => Err(problem(&status)),
     }));
     let upload = parts.artifacts.receive(who, header, chunks).await?;
@@ -34,14 +34,14 @@ pub async fn add(
     })
 }
 
-pub fn list(parts: &Parts) -> Result<ListArtifactsResponse, Problem> {
+pub fn list(parts: &Components) -> Result<ListArtifactsResponse, Problem> {
     Ok(ListArtifactsResponse {
         artifacts: parts.artifacts.list()?,
     })
 }
 
 pub async fn remove(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     request: &RemoveArtifactRequest,
 ) -> Result<RemoveArtifactResponse, Problem> {
@@ -49,7 +49,7 @@ pub async fn remove(
     Ok(RemoveArtifactResponse {})
 }
 
-fn misplaced() -> Problem {
+fn invalid_upload() -> Problem {
     Problem::new(
         "invalid-upload",
         "an upload must be one header followed by data",

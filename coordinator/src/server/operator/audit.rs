@@ -1,12 +1,12 @@
 //! Lists the audit log.
 
-use crate::server::Parts;
+use crate::server::Components;
 use quorate_proto::v1::*;
 
 const DEFAULT_LINES: u32 = 100;
 
 /// Newest first. The whole log is only a few megabytes.
-pub fn list(parts: &Parts, request: &ListAuditRequest) -> Result<ListAuditResponse, Problem> {
+pub fn list(parts: &Components, request: &ListAuditRequest) -> Result<ListAuditResponse, Problem> {
     let limit = match request.limit {
         0 => DEFAULT_LINES,
         limit => limit,

@@ -1,7 +1,7 @@
 //! Streams a backup to an admin while it is written, so that it is never fully in memory.
 
 use crate::backup;
-use crate::server::Parts;
+use crate::server::Components;
 use crate::server::status::to_status;
 use crate::store::Transaction;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
@@ -13,14 +13,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 /// Each running backup holds a thread and a copy of the records.
-static TURNS: Semaphore = Semaphore::const_new(2);
+static PERMITS: Semaphore = Semaphore::const_new(2);
 /// Chunks written ahead of the network.
 const AHEAD: usize = 2;
 
 pub type Chunks = ReceiverStream<Result<FileChunk, Status>>;
 
-pub async fn start(parts: &Parts, who: &str) -> Result<Chunks, Problem> {
-    let turn = TURNS.try_acquire().map_err(|_| {
+pub async fn start(parts: &Components, who: &str) -> Result<Chunks, Problem> {
+    let permit = PERMITS.try_acquire().map_err(|_| {
         Problem::new("exhausted-backups", "two backups are already running")
             .next("try again when they are done")
     })?;
@@ -32,7 +32,7 @@ pub async fn start(parts: &Parts, who: &str) -> Result<Chunks, Problem> {
     let (sender, chunks) = mpsc::channel(AHEAD);
     let sender = Arc::new(sender);
     tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        let _permit = permit;
         let to = BufWriter::with_capacity(ARTIFACT_CHUNK_BYTES, Sending(Arc::clone(&sender)));
         if let Err(problem) = backup::write(place, &copy, to) {
             // The client may have disconnected.

@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::server::status::to_status;
-use crate::server::{Caller, Parts};
+use crate::server::{Caller, Components};
 use crate::store::{Key, Transaction};
 use quorate_proto::limits::{LOG_LINES, LOG_READERS};
 use quorate_proto::v1::{LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
@@ -27,12 +27,12 @@ const AWAY: &str = "agent-away";
 pub type Pages = ReceiverStream<Result<LogPage, Status>>;
 
 pub struct LogReaders {
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     shutdown: CancellationToken,
 }
 
 struct Reader {
-    parts: Parts,
+    parts: Components,
     caller: Arc<Caller>,
     node: String,
     query: LogQuery,
@@ -41,19 +41,19 @@ struct Reader {
 impl LogReaders {
     pub fn new(shutdown: CancellationToken) -> Self {
         LogReaders {
-            places: Arc::new(Semaphore::new(LOG_READERS)),
+            permits: Arc::new(Semaphore::new(LOG_READERS)),
             shutdown,
         }
     }
 
     pub async fn read(
         &self,
-        parts: &Parts,
+        parts: &Components,
         caller: Arc<Caller>,
         request: ReadLogsRequest,
     ) -> Result<Pages, Problem> {
         validate(parts, &request)?;
-        let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             let what = format!("{LOG_READERS} logs are being read already");
             Problem::new("exhausted-logs", what).next("stop a `quorate logs -f` that is not needed")
         })?;
@@ -87,7 +87,7 @@ impl LogReaders {
         if request.follow {
             let shutdown = self.shutdown.clone();
             tokio::spawn(async move {
-                let _place = place;
+                let _permit = permit;
                 let problem = tokio::select! {
                     problem = reader.follow(&sender) => problem,
                     () = shutdown.cancelled() => stopping(),
@@ -113,7 +113,7 @@ impl Reader {
                 serial,
                 expires,
             } = &*self.caller;
-            if *expires <= clock::now() || self.parts.authority.is_denied(identity, serial) {
+            if *expires <= clock::now() || self.parts.auth.is_denied(identity, serial) {
                 let what = "your certificate has expired or was revoked";
                 return Problem::new("unauthenticated-certificate", what);
             }
@@ -163,7 +163,7 @@ impl Reader {
     }
 }
 
-fn validate(parts: &Parts, request: &ReadLogsRequest) -> Result<(), Problem> {
+fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem> {
     let enrolled = parts.store.revision_of(&Key::node_name(&request.node));
     if enrolled.is_none() {
         let name: String = request.node.chars().take(80).collect();

@@ -1,9 +1,9 @@
 //! Lists and revokes nodes.
 
-use crate::authority::NodeRecord;
+use crate::auth::NodeRecord;
 use crate::engine::homes::Home;
-use crate::pages;
-use crate::server::Parts;
+use crate::pagination;
+use crate::server::Components;
 use crate::sessions::NodeView;
 use quorate_proto::v1::*;
 
@@ -23,7 +23,7 @@ impl State {
         }
     }
 
-    fn of(parts: &Parts, node: &NodeRecord) -> State {
+    fn of(parts: &Components, node: &NodeRecord) -> State {
         let connected = |view: &NodeView| view.id == node.id && view.connected;
         match node.revoked_unix {
             Some(_) => State::Revoked,
@@ -33,14 +33,16 @@ impl State {
     }
 }
 
-pub fn list(parts: &Parts, request: &ListNodesRequest) -> Result<ListNodesResponse, Problem> {
+pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesResponse, Problem> {
     let homes = parts.engine.homes();
     let home = |node: &NodeRecord| match node.revoked_unix {
         None => homes.get(&node.name).map(|home| &**home),
         Some(_) => None,
     };
-    let mut nodes = parts.authority.nodes()?;
-    nodes.retain(|node| pages::fits(&request.name, &node.name) && lives(request, home(node)));
+    let mut nodes = parts.auth.nodes()?;
+    nodes.retain(|node| {
+        pagination::fits(&request.name, &node.name) && matches_filter(request, home(node))
+    });
     let mut counts = NodeCounts::default();
     nodes.retain(|node| {
         let state = State::of(parts, node);
@@ -53,15 +55,15 @@ pub fn list(parts: &Parts, request: &ListNodesRequest) -> Result<ListNodesRespon
         wanted
     });
     nodes.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
-    let after = pages::place(&request.page_token);
+    let after = pagination::place(&request.page_token);
     nodes.retain(|node| (node.name.as_str(), node.id.as_str()) > after);
-    let size = pages::size(request.page_size, pages::NODES);
+    let size = pagination::size(request.page_size, pagination::NODES);
     let more = nodes.len() > size;
     nodes.truncate(size);
     let last = nodes.last().filter(|_| more);
     Ok(ListNodesResponse {
         next_page_token: last
-            .map(|it| pages::token(&it.name, &it.id))
+            .map(|it| pagination::token(&it.name, &it.id))
             .unwrap_or_default(),
         counts: Some(counts),
         nodes: nodes
@@ -71,7 +73,7 @@ pub fn list(parts: &Parts, request: &ListNodesRequest) -> Result<ListNodesRespon
     })
 }
 
-fn lives(request: &ListNodesRequest, home: Option<&Home>) -> bool {
+fn matches_filter(request: &ListNodesRequest, home: Option<&Home>) -> bool {
     let of = |home: &Home| {
         (request.cluster.is_empty() || request.cluster == home.cluster)
             && (request.role.is_empty() || home.roles.split(',').any(|it| it == request.role))
@@ -83,16 +85,16 @@ fn lives(request: &ListNodesRequest, home: Option<&Home>) -> bool {
 }
 
 pub async fn revoke(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     request: &RevokeNodeRequest,
 ) -> Result<RevokeNodeResponse, Problem> {
-    let node = parts.authority.revoke_node(who, &request.name).await?;
+    let node = parts.auth.revoke_node(who, &request.name).await?;
     parts.sessions.revoke(&node, "this node was revoked").await;
     Ok(RevokeNodeResponse {})
 }
 
-fn info(parts: &Parts, home: Option<&Home>, node: NodeRecord) -> NodeInfo {
+fn info(parts: &Components, home: Option<&Home>, node: NodeRecord) -> NodeInfo {
     let home = home.cloned().unwrap_or_default();
     let view = parts.sessions.view(&node.name);
     let view = view.filter(|view| view.id == node.id);

@@ -1,6 +1,6 @@
 //! Relays an etcd snapshot from a node to an admin.
 
-use crate::server::Parts;
+use crate::server::Components;
 use crate::server::status::to_status;
 use quorate_proto::v1::{ExportSnapshotRequest, FileChunk, Problem};
 use tokio_stream::wrappers::ReceiverStream;
@@ -9,7 +9,7 @@ use tonic::Status;
 pub type Chunks = ReceiverStream<Result<FileChunk, Status>>;
 
 pub async fn export(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     request: ExportSnapshotRequest,
 ) -> Result<Chunks, Problem> {

@@ -1,13 +1,13 @@
 //! Creates, lists and revokes join tokens.
 
 use crate::clock;
-use crate::pages;
-use crate::server::Parts;
+use crate::pagination;
+use crate::server::Components;
 use quorate_proto::v1::*;
 use std::time::Duration;
 
 pub async fn create(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     request: &CreateTokenRequest,
 ) -> Result<CreateTokenResponse, Problem> {
@@ -16,7 +16,7 @@ pub async fn create(
         seconds => Some(Duration::from_secs(u64::from(seconds))),
     };
     let made = parts
-        .authority
+        .auth
         .create_token(who, &request.node, ttl, &parts.addresses)
         .await?;
     Ok(CreateTokenResponse {
@@ -26,26 +26,26 @@ pub async fn create(
     })
 }
 
-pub fn list(parts: &Parts, request: &ListTokensRequest) -> Result<ListTokensResponse, Problem> {
+pub fn list(
+    parts: &Components,
+    request: &ListTokensRequest,
+) -> Result<ListTokensResponse, Problem> {
     let now = clock::unix();
-    let tokens = parts
-        .authority
-        .tokens()?
-        .into_iter()
-        .map(|token| TokenInfo {
-            state: token.state(now).to_owned(),
-            used_by: token.used.map(|used| used.node_name).unwrap_or_default(),
-            id: token.id,
-            node: token.node,
-            created_unix: token.created_unix,
-            expires_unix: token.expires_unix,
-        });
+    let tokens = parts.auth.tokens()?.into_iter().map(|token| TokenInfo {
+        state: token.state(now).to_owned(),
+        used_by: token.used.map(|used| used.node_name).unwrap_or_default(),
+        id: token.id,
+        node: token.node,
+        created_unix: token.created_unix,
+        expires_unix: token.expires_unix,
+    });
     let mut wanted = tokens.filter(|it| {
         it.id > request.page_token
             && (request.state.is_empty() || request.state == it.state)
-            && (pages::fits(&request.node, &it.node) || pages::fits(&request.node, &it.used_by))
+            && (pagination::fits(&request.node, &it.node)
+                || pagination::fits(&request.node, &it.used_by))
     });
-    let size = pages::size(request.page_size, pages::TOKENS);
+    let size = pagination::size(request.page_size, pagination::TOKENS);
     let tokens: Vec<TokenInfo> = wanted.by_ref().take(size).collect();
     let last = wanted.next().and(tokens.last());
     Ok(ListTokensResponse {
@@ -56,10 +56,10 @@ pub fn list(parts: &Parts, request: &ListTokensRequest) -> Result<ListTokensResp
 }
 
 pub async fn revoke(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     request: &RevokeTokenRequest,
 ) -> Result<RevokeTokenResponse, Problem> {
-    parts.authority.revoke_token(who, &request.id).await?;
+    parts.auth.revoke_token(who, &request.id).await?;
     Ok(RevokeTokenResponse {})
 }

@@ -1,30 +1,30 @@
 //! Revokes users and lists certificates.
 
-use crate::authority::CertificateRecord;
+use crate::auth::CertificateRecord;
 use crate::engine::{COORDINATOR, in_state, of_coordinator};
-use crate::server::Parts;
-use crate::{clock, pages};
+use crate::server::Components;
+use crate::{clock, pagination};
 use quorate_proto::v1::*;
 
 pub async fn revoke(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     request: &RevokeUserRequest,
 ) -> Result<RevokeUserResponse, Problem> {
-    parts.authority.revoke_user(who, &request.name).await?;
+    parts.auth.revoke_user(who, &request.name).await?;
     Ok(RevokeUserResponse {})
 }
 
 /// Lists the certificates on the nodes. If no cluster is named, the coordinator's own certificates come first.
-pub async fn shown_certificates(
-    parts: &Parts,
+pub async fn show_certificates(
+    parts: &Components,
     who: &str,
     request: ShowCertificatesRequest,
 ) -> Result<ShowCertificatesResponse, Problem> {
     let first = request.cluster.is_empty() && request.page_token.is_empty();
     let mut own = Vec::new();
-    if first && pages::fits(&request.node, COORDINATOR) {
-        let (all, now) = (parts.authority.own_certificates()?, clock::unix());
+    if first && pagination::fits(&request.node, COORDINATOR) {
+        let (all, now) = (parts.auth.own_certificates()?, clock::unix());
         own.extend(all.into_iter().map(|one| of_coordinator(one, now)));
         own.retain(|one| in_state(&request.state, one));
     }
@@ -35,24 +35,24 @@ pub async fn shown_certificates(
 
 /// Lists the issued certificates by expiry, earliest first.
 pub fn certificates(
-    parts: &Parts,
+    parts: &Components,
     request: &ListCertificatesRequest,
 ) -> Result<ListCertificatesResponse, Problem> {
     let now = clock::unix();
-    let (after_unix, after) = pages::place(&request.page_token);
+    let (after_unix, after) = pagination::place(&request.page_token);
     let after = (after_unix.parse().unwrap_or(i64::MIN), after);
-    let mut found = parts.authority.certificates()?;
+    let mut found = parts.auth.certificates()?;
     found.retain(|one| {
         (one.expires_unix, one.serial.as_str()) > after
-            && pages::fits(&request.identity, &one.identity)
+            && pagination::fits(&request.identity, &one.identity)
             && (request.state.is_empty() || request.state == state(one, now))
     });
     found.sort_by(|a, b| (a.expires_unix, &a.serial).cmp(&(b.expires_unix, &b.serial)));
-    let size = pages::size(request.page_size, pages::CERTIFICATES);
+    let size = pagination::size(request.page_size, pagination::CERTIFICATES);
     let more = found.len() > size;
     found.truncate(size);
     let last = found.last().filter(|_| more);
-    let next = last.map(|it| pages::token(&it.expires_unix.to_string(), &it.serial));
+    let next = last.map(|it| pagination::token(&it.expires_unix.to_string(), &it.serial));
     let certificates = found.into_iter().map(|one| IssuedCertificate {
         serial: one.serial,
         identity: one.identity,

@@ -109,7 +109,7 @@ impl Walk<'_> {
         let certain = !self.newer || similar.is_some_and(|it| folded(it) == folded(name));
         let hint = match similar {
             Some(known) => Some(format!("did you mean {known}?")),
-            None => self.home(path, name),
+            None => self.suggest_location(path, name),
         };
         match hint {
             Some(hint) if certain => {
@@ -128,8 +128,8 @@ impl Walk<'_> {
     }
 
     /// Suggests the right location for a field that is indented wrongly or is in the wrong document.
-    fn home(&self, path: &str, name: &str) -> Option<String> {
-        let found = places(self.kind.name(), name);
+    fn suggest_location(&self, path: &str, name: &str) -> Option<String> {
+        let found = paths_of(self.kind.name(), name);
         if !found.is_empty() {
             return Some(format!("did you mean {}?", found.join(" or ")));
         }
@@ -169,13 +169,13 @@ impl Walk<'_> {
 }
 
 /// Paths of the fields with this name below a type, outside of lists.
-fn places(of: &str, name: &str) -> Vec<String> {
+fn paths_of(of: &str, name: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (field, of) in TYPES.get(of).into_iter().flatten() {
         if *field == name {
             found.push(name.to_owned());
         }
-        found.extend(places(of, name).iter().map(|below| child(field, below)));
+        found.extend(paths_of(of, name).iter().map(|below| child(field, below)));
     }
     found
 }

@@ -4,11 +4,11 @@ use super::documents::Document;
 use super::{Resolver, SpecNode};
 use crate::spec::address;
 use crate::spec::file::{DistributionField, Kubernetes};
-use crate::spec::kubeadm::decided;
+use crate::spec::kubeadm::managed;
 use crate::spec::subnets::{Subnets, has_address, is_subnets, overlap};
-use crate::spec::words::is_word;
+use crate::spec::syntax::is_word;
 use quorate_proto::token::is_dns_name;
-use quorate_proto::v1::{ClusterConfig, Distribution, Endpoint, Problem};
+use quorate_proto::v1::{ClusterConfig, Endpoint, Problem};
 use std::net::IpAddr;
 
 impl Resolver<'_> {
@@ -29,7 +29,7 @@ impl Resolver<'_> {
         for name in &extra_names {
             match address::parse_host(name) {
                 Ok(name) => names.push(name),
-                Err(error) => self.wrong("certificateNames", error),
+                Err(error) => self.report("certificateNames", error),
             }
         }
         ClusterConfig {
@@ -62,7 +62,7 @@ impl Resolver<'_> {
         ] {
             let documents = documents.iter().map(|it| (it.kind, &it.value));
             let own = value.take().map(|it| it.replace(", ", ","));
-            *value = decided::networking(documents, field).or(own);
+            *value = managed::networking(documents, field).or(own);
         }
         kubernetes
     }
@@ -74,7 +74,7 @@ impl Resolver<'_> {
                 continue;
             };
             let sets_it = |it: &&Document| {
-                decided::networking(std::iter::once((it.kind, &it.value)), field).is_some()
+                managed::networking(std::iter::once((it.kind, &it.value)), field).is_some()
             };
             if let Some(Document { place, .. }) = documents.iter().rfind(sets_it) {
                 problem.r#where = format!("{place}, ClusterConfiguration networking.{field}");
@@ -97,7 +97,7 @@ impl Resolver<'_> {
         let subnets = Subnets::new(kubernetes, &addresses);
         let wrong = subnets.mismatch(&addresses);
         if let Some((field, what)) = wrong.or_else(|| subnets.odd_size(documents)) {
-            self.wrong(field, what);
+            self.report(field, what);
         }
         if kubeadm {
             self.check_overlaps(&subnets, nodes);
@@ -146,11 +146,11 @@ impl Resolver<'_> {
         ];
         for (field, text) in subnets {
             if let Some(text) = text.as_ref().filter(|text| !is_subnets(text)) {
-                self.wrong(field, format!("{text:?} is not a CIDR such as 10.244.0.0/16, or an IPv4 and an IPv6 CIDR separated by a comma"));
+                self.report(field, format!("{text:?} is not a CIDR such as 10.244.0.0/16, or an IPv4 and an IPv6 CIDR separated by a comma"));
             }
         }
         if let Some(domain) = kubernetes.dns_domain.as_ref().filter(|d| !is_dns_name(d)) {
-            self.wrong(
+            self.report(
                 "kubernetes.dnsDomain",
                 format!("{domain:?} is not a lower-case DNS name"),
             );
@@ -158,14 +158,14 @@ impl Resolver<'_> {
         if let Some(image) = &kubernetes.containerd.sandbox_image
             && !is_word(image, b"._-/:@")
         {
-            self.wrong(
+            self.report(
                 "kubernetes.containerd.sandboxImage",
                 format!("{image:?} is not an image reference such as registry.k8s.io/pause:3.10"),
             );
         }
         for name in &self.file.ignore_preflight_errors {
             if !is_word(name, b"._-") {
-                self.wrong(
+                self.report(
                     "ignorePreflightErrors",
                     format!("{name:?} is not a valid preflight check name"),
                 );
@@ -176,7 +176,7 @@ impl Resolver<'_> {
     fn version(&mut self) -> String {
         let Some(version) = self.file.version.clone() else {
             if self.file.distribution == DistributionField::Kubeadm {
-                self.wrong(
+                self.report(
                     "version",
                     "the Kubernetes version is required, such as v1.33.13",
                 );
@@ -185,7 +185,7 @@ impl Resolver<'_> {
         };
         if self.file.distribution == DistributionField::Etcd {
             if !is_word(&version, b".+~:-") {
-                self.wrong(
+                self.report(
                     "version",
                     format!("{version:?} is not a version such as 3.5.21"),
                 );
@@ -205,11 +205,11 @@ impl Resolver<'_> {
             .collect();
         match numbers.as_slice() {
             [Some(1), Some(minor), Some(_)] if *minor >= 31 => {}
-            [Some(1), Some(_), Some(_)] => self.wrong(
+            [Some(1), Some(_), Some(_)] => self.report(
                 "version",
                 format!("{version} is not supported: the minimum Kubernetes version is 1.31"),
             ),
-            _ => self.wrong(
+            _ => self.report(
                 "version",
                 format!("{version:?} is not a full version such as v1.33.13"),
             ),

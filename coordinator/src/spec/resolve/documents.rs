@@ -2,7 +2,7 @@
 
 use super::{Resolver, SpecNode};
 use crate::spec::file::DistributionField;
-use crate::spec::kubeadm::decided::Decided;
+use crate::spec::kubeadm::managed::ManagedFields;
 use crate::spec::kubeadm::{Findings, arguments, convert, schema};
 use quorate_proto::kubeadm::documents::{Kind, kind_of, read};
 use quorate_proto::kubeadm::{guard, ours};
@@ -27,7 +27,7 @@ impl Resolver<'_> {
         if self.file.distribution != DistributionField::Kubeadm {
             return documents;
         }
-        for (text, (place, content)) in self.places().iter().zip(texts).enumerate() {
+        for (text, (place, content)) in self.locations().iter().zip(texts).enumerate() {
             let written = read(content).unwrap_or_else(|problem| {
                 self.problems.push(problem.at(place));
                 Vec::new()
@@ -65,12 +65,12 @@ impl Resolver<'_> {
         let nodes = nodes.iter().map(|node| &node.config);
         let nodes: Vec<&NodeConfig> = nodes.filter(|node| node.member || node.worker).collect();
         let own = self.own_fields(cluster);
-        let decided = Decided {
+        let managed = ManagedFields {
             cluster: &own,
             nodes: &nodes,
         };
         for document in &mut documents {
-            self.check_document(document, &decided);
+            self.check_document(document, &managed);
         }
         let kubelets = documents.iter().filter(|it| it.kind == Kind::Kubelet);
         let mut drivers = kubelets.filter_map(|it| it.value["cgroupDriver"].as_str());
@@ -96,18 +96,18 @@ impl Resolver<'_> {
         }
     }
 
-    fn check_document(&mut self, document: &mut Document, decided: &Decided<'_>) {
-        let (kind, cluster) = (document.kind, decided.cluster);
+    fn check_document(&mut self, document: &mut Document, managed: &ManagedFields<'_>) {
+        let (kind, cluster) = (document.kind, managed.cluster);
         let mut found = Findings::default();
         schema::check(kind, &document.value, &cluster.version, &mut found);
         arguments::check(kind, &document.value, self.containerd_driver(), &mut found);
-        decided.apply(kind, &mut document.value, &mut found);
+        managed.apply(kind, &mut document.value, &mut found);
         let placed = |problem: Problem| {
             let place = format!("{}, {}", document.place, problem.r#where);
             problem.at(place)
         };
         // Anything that an agent would reject is fatal. Node names and addresses have been removed by now, so checking one node is enough.
-        let node = decided.nodes.first();
+        let node = managed.nodes.first();
         let ours = node.map(|node| ours::document(kind, cluster, node));
         for refused in guard::check(kind, &ours.unwrap_or_default(), &document.value) {
             let known = found
@@ -123,7 +123,7 @@ impl Resolver<'_> {
     }
 
     /// The location of each text of documents, for error messages.
-    fn places(&self) -> Vec<String> {
+    fn locations(&self) -> Vec<String> {
         let kubernetes = &self.file.kubernetes;
         let inline = kubernetes.config.iter();
         let inline = inline.map(|_| "cluster file, kubernetes.config".to_owned());
@@ -145,7 +145,7 @@ impl Resolver<'_> {
         if let Some(systemd) = self.containerd_driver().map(|it| it == SYSTEMD)
             && systemd != (driver == SYSTEMD)
         {
-            self.wrong(
+            self.report(
                 "kubernetes.containerd.systemdCgroup",
                 format!("systemdCgroup is {systemd}, but the kubelet's cgroupDriver is {driver:?}: pods start only if both use the same cgroup driver"),
             );

@@ -48,9 +48,9 @@ impl Resolver<'_> {
     }
 
     pub(super) fn containerd(&mut self) -> ContainerdConfig {
-        let wish = &self.file.kubernetes.containerd;
+        let section = &self.file.kubernetes.containerd;
         let mut drop_ins = BTreeMap::new();
-        for (name, path) in &wish.drop_ins {
+        for (name, path) in &section.drop_ins {
             self.check_name("kubernetes.containerd.dropIns", name);
             drop_ins.insert(
                 name.clone(),
@@ -59,9 +59,9 @@ impl Resolver<'_> {
         }
         ContainerdConfig {
             drop_ins,
-            sandbox_image: wish.sandbox_image.clone().unwrap_or_default(),
-            systemd_cgroup: wish.systemd_cgroup.unwrap_or(true),
-            restrict_oom_score_adj: wish.restrict_oom_score_adj,
+            sandbox_image: section.sandbox_image.clone().unwrap_or_default(),
+            systemd_cgroup: section.systemd_cgroup.unwrap_or(true),
+            restrict_oom_score_adj: section.restrict_oom_score_adj,
         }
     }
 
@@ -74,13 +74,13 @@ impl Resolver<'_> {
             || apt.uri.starts_with("http://")
             || apt.uri.starts_with("file:/");
         if !secure || !plain(&apt.uri) {
-            self.wrong(
+            self.report(
                 "install.apt.uri",
                 format!("{:?} is not a URI (https://, http://, file:/)", apt.uri),
             );
         }
         if !plain(&apt.suite) || !apt.components.iter().all(|c| plain(c)) {
-            self.wrong("install.apt", "suite and components must be single words");
+            self.report("install.apt", "suite and components must be single words");
         }
         let key_pem = self.attachment("install.apt.key", &apt.key);
         let line = format!(

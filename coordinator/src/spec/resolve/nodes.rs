@@ -2,7 +2,7 @@
 
 use super::{Resolver, SpecNode};
 use crate::spec::file::{self, DistributionField, Mode, Role};
-use crate::spec::words::{is_label_key, is_label_value};
+use crate::spec::syntax::{is_label_key, is_label_value};
 use quorate_proto::token::is_dns_name;
 use quorate_proto::v1::{NodeConfig, Taint};
 use std::collections::BTreeSet;
@@ -17,14 +17,14 @@ impl Resolver<'_> {
             let field = format!("nodes[{at}] ({})", node.name);
             self.check_name(&format!("{field}.name"), &node.name);
             if !names.insert(node.name.clone()) {
-                self.wrong(
+                self.report(
                     &field,
                     format!("the name {} is used more than once", node.name),
                 );
             }
             let address = self.node_address(&field, node);
             if !address.is_empty() && !addresses.insert(address.clone()) {
-                self.wrong(
+                self.report(
                     &field,
                     format!("the address {address} is used more than once"),
                 );
@@ -58,7 +58,7 @@ impl Resolver<'_> {
     fn node_address(&mut self, field: &str, node: &file::Node) -> String {
         let text = node.address.clone();
         let Some(text) = text.or_else(|| (self.known)(&node.name)) else {
-            self.wrong(
+            self.report(
                 field,
                 format!(
                     "{} has no address: set one in the file, or enroll its agent first",
@@ -73,18 +73,18 @@ impl Resolver<'_> {
             .parse::<IpAddr>()
         {
             Ok(ip) if !is_reachable(ip) => {
-                self.wrong(field, format!("{ip} is not reachable from other nodes"));
+                self.report(field, format!("{ip} is not reachable from other nodes"));
                 String::new()
             }
             Ok(ip) => ip.to_string(),
             Err(_) if is_dns_name(&text) => {
-                let told = (self.known)(&node.name);
-                let told = told.map_or_else(String::new, |it| format!(", now {it}"));
-                self.wrong(field, format!("the address {text:?} is a DNS name, but etcd members and API servers need IP addresses; omit it to use the address that the node's agent reports{told}"));
+                let reported = (self.known)(&node.name);
+                let reported = reported.map_or_else(String::new, |it| format!(", now {it}"));
+                self.report(field, format!("the address {text:?} is a DNS name, but etcd members and API servers need IP addresses; omit it to use the address that the node's agent reports{reported}"));
                 String::new()
             }
             Err(_) => {
-                self.wrong(field, format!("{text:?} is not an IP address"));
+                self.report(field, format!("{text:?} is not an IP address"));
                 String::new()
             }
         }
@@ -104,7 +104,7 @@ impl Resolver<'_> {
             (member, has(Role::Etcd) && !member)
         };
         if node.roles.is_empty() {
-            self.wrong(field, "the node has no role");
+            self.report(field, "the node has no role");
         }
         if foreign {
             let known = if etcd_cluster {
@@ -112,7 +112,7 @@ impl Resolver<'_> {
             } else {
                 "control-plane, worker, load-balancer"
             };
-            self.wrong(
+            self.report(
                 field,
                 format!("the node has a role that this distribution does not support; the supported roles are: {known}"),
             );
@@ -123,7 +123,7 @@ impl Resolver<'_> {
     fn check_labels(&mut self, field: &str, node: &file::Node) {
         for (key, value) in &node.labels {
             if !is_label_key(key) || !is_label_value(value) {
-                self.wrong(
+                self.report(
                     field,
                     format!("label {key:?}={value:?} is not valid in Kubernetes"),
                 );
@@ -132,7 +132,7 @@ impl Resolver<'_> {
         if let Some(zone) = &node.zone
             && (zone.is_empty() || !is_label_value(zone))
         {
-            self.wrong(field, format!("zone {zone:?} is not a valid label value"));
+            self.report(field, format!("zone {zone:?} is not a valid label value"));
         }
         for taint in &node.taints {
             let effect = matches!(
@@ -140,7 +140,7 @@ impl Resolver<'_> {
                 "NoSchedule" | "PreferNoSchedule" | "NoExecute"
             );
             if !is_label_key(&taint.key) || !is_label_value(&taint.value) || !effect {
-                self.wrong(field, format!("taint {:?} is not valid: it needs a valid key and value, and the effect NoSchedule, PreferNoSchedule or NoExecute", taint.key));
+                self.report(field, format!("taint {:?} is not valid: it needs a valid key and value, and the effect NoSchedule, PreferNoSchedule or NoExecute", taint.key));
             }
         }
     }
@@ -152,7 +152,7 @@ impl Resolver<'_> {
             } else {
                 "control-plane"
             };
-            self.wrong("nodes", format!("no node has the role {role}"));
+            self.report("nodes", format!("no node has the role {role}"));
         }
         let balancers = nodes
             .iter()
@@ -160,19 +160,19 @@ impl Resolver<'_> {
             .count();
         match self.file.load_balancer.mode {
             Mode::Managed if balancers == 0 => {
-                self.wrong(
+                self.report(
                     "loadBalancer",
                     "the mode is managed, but no node has the role load-balancer",
                 );
             }
             Mode::None | Mode::External if balancers > 0 => {
-                self.wrong(
+                self.report(
                     "loadBalancer",
                     "a node has the role load-balancer, but the mode is not managed",
                 );
             }
             Mode::External if self.file.endpoint.is_none() => {
-                self.wrong(
+                self.report(
                     "endpoint",
                     "an external load balancer needs `endpoint: HOST:PORT`",
                 );

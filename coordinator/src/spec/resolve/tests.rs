@@ -153,7 +153,7 @@ fn hostile_keys_and_package_sources_are_refused() {
 }
 
 #[test]
-fn what_an_agent_would_refuse_later_is_refused_at_once() {
+fn invalid_frontends_versions_and_subnets_are_rejected() {
     let frontends: [Value; 7] = [
         json!([{"name": "api", "port": 80, "to": "all"}]),
         json!([{"name": "api-8443", "port": 80, "to": "all"}]),
@@ -195,7 +195,7 @@ fn what_an_agent_would_refuse_later_is_refused_at_once() {
 }
 
 #[test]
-fn an_address_that_others_do_not_reach_is_refused() {
+fn unreachable_addresses_are_rejected() {
     for (address, good) in [
         ("10.0.0.7", true),
         ("169.254.0.7", false),
@@ -212,7 +212,7 @@ fn an_address_that_others_do_not_reach_is_refused() {
 
 /// The error suggests the address that the node's agent reports.
 #[test]
-fn a_name_as_an_address_is_refused_with_the_way_out() {
+fn a_dns_name_as_address_is_rejected_with_a_suggestion() {
     let known = |name: &str| (name == "cp1").then(|| "10.0.0.1".to_owned());
     let attachments = BTreeMap::from([("key.asc".to_owned(), String::new())]);
     let mut file = with("/nodes/1/address", "cp1.example.org");
@@ -227,7 +227,7 @@ fn a_name_as_an_address_is_refused_with_the_way_out() {
 }
 
 #[test]
-fn files_that_grow_while_they_are_read_are_refused() {
+fn yaml_bombs_are_rejected() {
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..12 {
         let before = format!("*a{}", level - 1);
@@ -292,15 +292,15 @@ fn is_safe(spec: &Spec) -> bool {
         .all(|text| is_plain(text))
 }
 
-fn is_told(problems: &[Problem]) -> bool {
-    let told =
+fn is_reported(problems: &[Problem]) -> bool {
+    let reported =
         |problem: &Problem| problem.r#where.starts_with("cluster file") && !problem.what.is_empty();
-    !problems.is_empty() && problems.iter().all(told)
+    !problems.is_empty() && problems.iter().all(reported)
 }
 
 /// The examples need only the attachments that they explain how to get.
 #[test]
-fn the_examples_are_right() {
+fn the_examples_are_valid() {
     let attachments = ["cni.yaml", "Release.key"].map(|name| (name.to_owned(), String::new()));
     let attachments = BTreeMap::from(attachments);
     for text in EXAMPLES {
@@ -315,7 +315,7 @@ proptest! {
     #[test]
     fn fuzz_any_text(text in fuzz::text()) {
         if let Err(problems) = resolve(&text, &BTreeMap::new(), &|_| None) {
-            prop_assert!(is_told(&problems), "{problems:?}");
+            prop_assert!(is_reported(&problems), "{problems:?}");
         }
     }
 
@@ -329,7 +329,7 @@ proptest! {
         let attachments = attachments.map(|name| (name.to_owned(), String::new()));
         match resolve(&text, &attachments.into(), &|_| None) {
             Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_told(&problems), "{problems:?}"),
+            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
         }
     }
 
@@ -337,7 +337,7 @@ proptest! {
     fn fuzz_any_value(place in prop::sample::select(&PLACES[..]), text in fuzz::text()) {
         match resolved(&with(place.0, &text)) {
             Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_told(&problems), "{problems:?}"),
+            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
         }
     }
 
@@ -349,13 +349,13 @@ proptest! {
         let attachments = BTreeMap::from([("key.asc".to_owned(), String::new())]);
         match resolve(&file.to_string(), &attachments, &known) {
             Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_told(&problems), "{problems:?}"),
+            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
         }
     }
 }
 
 #[test]
-fn kubernetes_is_taken_from_1_31_on() {
+fn the_minimum_kubernetes_version_is_1_31() {
     for (version, taken) in [("v1.30.9", false), ("v1.31.0", true)] {
         let file = json!({"name": "c", "distribution": "kubeadm", "version": version, "nodes": [good()["nodes"][1]]});
         let resolved = resolve(&file.to_string(), &BTreeMap::new(), &|_| None);
@@ -364,7 +364,7 @@ fn kubernetes_is_taken_from_1_31_on() {
 }
 
 #[test]
-fn an_addon_that_is_no_manifest_is_refused() {
+fn an_addon_that_is_not_a_manifest_is_rejected() {
     const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.4\nkubernetes: {addons: [cni.yaml]}\n\
                         nodes: [{name: cp1, address: 10.0.0.1, roles: [control-plane]}]\n";
     let examined = |yaml: &str| {

@@ -45,7 +45,7 @@ fn a_refused_transaction_writes_nothing_at_all() {
 }
 
 #[test]
-fn deletes_reach_what_the_same_transaction_put() {
+fn deletes_apply_to_puts_of_the_same_transaction() {
     each(|store| {
         store.commit_blocking(put("a", 1)).unwrap();
         let mixed = put("b", 2)
@@ -91,11 +91,11 @@ fn the_audit_trail_is_in_order_and_bounded() {
             store.commit_blocking(line(at)).unwrap();
         }
         let newest = store.audit(2).unwrap();
-        let said: Vec<_> = newest
+        let reported: Vec<_> = newest
             .iter()
             .map(|(at, line)| (*at, line.detail.as_str()))
             .collect();
-        assert_eq!(said, [(3, "2"), (2, "1")]);
+        assert_eq!(reported, [(3, "2"), (2, "1")]);
         let many = (0..AUDIT_KEPT).fold(Transaction::new(), |t, _| t.audit("a", "b", "c"));
         store.commit_blocking(many).unwrap();
         assert_eq!(store.audit(usize::MAX).unwrap().len(), AUDIT_KEPT);
@@ -106,7 +106,7 @@ fn the_audit_trail_is_in_order_and_bounded() {
 }
 
 #[test]
-fn what_cannot_be_encoded_is_refused() {
+fn encoding_and_decoding_errors_are_reported() {
     each(|store| {
         let pairs = std::collections::BTreeMap::from([((1, 2), 3)]);
         let wrong = put("a", 1).put(Key::node("b"), &pairs);
@@ -124,7 +124,7 @@ fn what_cannot_be_encoded_is_refused() {
 }
 
 #[test]
-fn the_surplus_is_the_oldest_that_ended() {
+fn surplus_lists_the_oldest_finished_records() {
     each(|store| {
         for (key, ended) in [("1", 1), ("2", 0), ("3", 1), ("4", 1)] {
             store.commit_blocking(put(key, ended)).unwrap();

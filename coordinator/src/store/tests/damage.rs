@@ -30,7 +30,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Corrupts each database file of a copy at many offsets and checks the data. Returns the number of restores.
-fn harm(
+fn corrupt_each_file(
     original: &Path,
     expected: &[(String, u64)],
     damage: &dyn Fn(&mut Vec<u8>, usize),
@@ -60,7 +60,7 @@ fn harm(
 fn flipped_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let expected = filled(folder.path());
-    let restored = harm(folder.path(), &expected, &|bytes, at| bytes[at] ^= 0x55, 24);
+    let restored = corrupt_each_file(folder.path(), &expected, &|bytes, at| bytes[at] ^= 0x55, 24);
     assert!(restored > 0);
 }
 
@@ -68,7 +68,7 @@ fn flipped_bytes() {
 fn truncated_files() {
     let folder = tempfile::tempdir().unwrap();
     let expected = filled(folder.path());
-    let restored = harm(
+    let restored = corrupt_each_file(
         folder.path(),
         &expected,
         &|bytes, at| bytes.truncate(at),
@@ -93,13 +93,13 @@ fn each_4_kib() {
     drop(store);
     let size = fs::metadata(folder.path().join("db/db")).unwrap().len() as usize;
     let steps = size / 4096;
-    let flipped = harm(
+    let flipped = corrupt_each_file(
         folder.path(),
         &expected,
         &|bytes, at| bytes[at] ^= 0x80,
         steps,
     );
-    let cut = harm(
+    let cut = corrupt_each_file(
         folder.path(),
         &expected,
         &|bytes, at| bytes.truncate(at),
@@ -119,11 +119,11 @@ fn killed(folder: &Path) -> Vec<(String, u64)> {
             .commit_blocking(put(&format!("late{at}"), at))
             .unwrap();
     }
-    fs::copy(last_tail(live.path()), last_tail(folder)).unwrap();
+    fs::copy(last_segment(live.path()), last_segment(folder)).unwrap();
     all(&store)
 }
 
-fn last_tail(folder: &Path) -> PathBuf {
+fn last_segment(folder: &Path) -> PathBuf {
     folder.join(format!("exports/tail-{}", number(10)))
 }
 
@@ -132,17 +132,17 @@ fn a_torn_last_line_is_a_crash_and_any_other_is_damage() {
     for (torn, left, notices) in [("late4", 14, 0), ("late2", 12, 1)] {
         let folder = tempfile::tempdir().unwrap();
         killed(folder.path());
-        let tail = last_tail(folder.path());
-        let text = fs::read_to_string(&tail).unwrap();
-        fs::write(&tail, text.replace(torn, "\0\0\0\0\0")).unwrap();
+        let segment = last_segment(folder.path());
+        let text = fs::read_to_string(&segment).unwrap();
+        fs::write(&segment, text.replace(torn, "\0\0\0\0\0")).unwrap();
         let store = open(folder.path());
         assert_eq!((all(&store).len(), store.notices().len()), (left, notices));
     }
 }
 
 #[test]
-fn half_a_checkpoint_is_completed_or_taken_back() {
-    for (tail_is_there, records, notices) in [(true, 110, 0), (false, 10, 1)] {
+fn a_partial_checkpoint_is_completed_or_rolled_back() {
+    for (has_segment, records, notices) in [(true, 110, 0), (false, 10, 1)] {
         let folder = tempfile::tempdir().unwrap();
         filled(folder.path());
         let revision = Revision(11);
@@ -155,9 +155,9 @@ fn half_a_checkpoint_is_completed_or_taken_back() {
         let (mut disk, base) = disk::Disk::open(&folder.path().join("db")).unwrap();
         disk.begin(&base, &writes, revision).unwrap();
         disk.close().unwrap();
-        if tail_is_there {
-            let tail = tail::Tail::start(&folder.path().join("exports"), base.revision);
-            tail.unwrap().append(&writes, revision).unwrap();
+        if has_segment {
+            let segment = wal::Segment::start(&folder.path().join("exports"), base.revision);
+            segment.unwrap().append(&writes, revision).unwrap();
         }
         let store = open(folder.path());
         assert_eq!(
@@ -169,10 +169,10 @@ fn half_a_checkpoint_is_completed_or_taken_back() {
 
 /// The write reached the disk although its sync failed.
 #[test]
-fn a_write_that_failed_gives_way_to_the_one_that_took_its_place() {
+fn a_failed_write_is_overridden_by_the_next_segment() {
     let folder = tempfile::tempdir().unwrap();
     let mut expected = killed(folder.path());
-    let mut next = tail::Tail::start(&folder.path().join("exports"), Revision(14)).unwrap();
+    let mut next = wal::Segment::start(&folder.path().join("exports"), Revision(14)).unwrap();
     next.append(&[("node/n0".into(), None)].into(), Revision(15))
         .unwrap();
     expected.retain(|(name, _)| name != "late4" && name != "n0");
@@ -180,7 +180,7 @@ fn a_write_that_failed_gives_way_to_the_one_that_took_its_place() {
 }
 
 #[test]
-fn a_killed_store_is_whole() {
+fn a_killed_store_is_intact() {
     let folder = tempfile::tempdir().unwrap();
     let expected = killed(folder.path());
     let store = open(folder.path());
@@ -189,7 +189,7 @@ fn a_killed_store_is_whole() {
 }
 
 #[test]
-fn the_tail_saves_what_no_export_has() {
+fn the_wal_restores_commits_that_no_export_has() {
     let folder = tempfile::tempdir().unwrap();
     let expected = killed(folder.path());
     fs::remove_dir_all(folder.path().join("db")).unwrap();
@@ -225,7 +225,7 @@ fn a_rolled_back_database_is_noticed() {
 }
 
 #[test]
-fn a_damaged_export_gives_way_to_an_older_one() {
+fn a_corrupt_export_falls_back_to_an_older_one() {
     let folder = tempfile::tempdir().unwrap();
     let expected = killed(folder.path());
     let newest = export::list(&folder.path().join("exports"))
@@ -242,7 +242,7 @@ fn a_damaged_export_gives_way_to_an_older_one() {
 }
 
 #[test]
-fn without_any_second_copy_it_stays_closed() {
+fn a_corrupt_store_without_an_export_fails_to_open() {
     let folder = tempfile::tempdir().unwrap();
     filled(folder.path());
     fs::remove_dir_all(folder.path().join("exports")).unwrap();

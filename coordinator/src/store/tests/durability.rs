@@ -6,7 +6,7 @@ use crate::store::writer::{self, Backend};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[test]
-fn reopened_as_it_was() {
+fn records_survive_reopening() {
     let folder = tempfile::tempdir().unwrap();
     let before = filled(folder.path());
     let store = open(folder.path());
@@ -44,7 +44,7 @@ fn an_unfinished_snapshot_does_no_harm() {
 }
 
 #[tokio::test]
-async fn a_closed_store_refuses_and_keeps_what_was_queued() {
+async fn closing_writes_queued_commits_and_rejects_new_ones() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path());
     let (written, ()) = tokio::join!(store.commit(put("a", 1)), store.close());
@@ -58,7 +58,7 @@ async fn a_closed_store_refuses_and_keeps_what_was_queued() {
 }
 
 #[test]
-fn exports_and_tails_stay_few() {
+fn old_exports_and_segments_are_pruned() {
     let folder = tempfile::tempdir().unwrap();
     for at in 0..12 {
         open(folder.path()).commit_blocking(put("a", at)).unwrap();
@@ -79,7 +79,7 @@ fn size(folder: &Path) -> u64 {
 
 /// Orders and audit entries churn like this for years. Each write here is a checkpoint.
 #[test]
-fn records_that_come_change_and_go_take_no_more_room() {
+fn record_churn_does_not_grow_the_database() {
     let folder = tempfile::tempdir().unwrap();
     disk::Disk::create(folder.path(), &Records::default()).unwrap();
     let (mut disk, mut records) = disk::Disk::open(folder.path()).unwrap();
@@ -142,7 +142,7 @@ impl Backend for Slow {
 }
 
 #[tokio::test]
-async fn what_waits_for_one_fsync_shares_the_next() {
+async fn queued_commits_share_one_fsync() {
     let writes = Arc::new(AtomicUsize::new(0));
     let (start, go) = std::sync::mpsc::channel();
     let slow = Slow {
@@ -186,7 +186,7 @@ impl Backend for Failing {
 }
 
 #[test]
-fn what_was_not_written_is_not_seen() {
+fn a_failed_write_is_not_visible() {
     let store = Store::start(Failing(true), Records::default(), Vec::new());
     let refused = store.commit_blocking(put("a", 1));
     assert!(matches!(refused, Err(StoreError::NoSpace(_))));
@@ -196,7 +196,7 @@ fn what_was_not_written_is_not_seen() {
 }
 
 #[test]
-fn jobs_after_the_end_find_the_queue_closed() {
+fn jobs_queued_before_the_writer_exits_are_written() {
     let shared = Shared::new(Records::default(), Vec::new());
     let (queue, jobs) = mpsc::channel(4);
     let (reply, answer) = oneshot::channel();

@@ -3,14 +3,14 @@
 use super::*;
 use crate::fuzz;
 use crate::store::record::Record;
-use crate::store::{export, line, tail};
+use crate::store::{export, json_line, wal};
 use proptest::prelude::*;
 use std::sync::LazyLock;
 
 /// A real export, the WAL segment that follows it, and a record.
 struct Written {
     export: Vec<u8>,
-    tail: Vec<u8>,
+    segment: Vec<u8>,
     record: Vec<u8>,
     revision: u64,
 }
@@ -36,25 +36,25 @@ static WRITTEN: LazyLock<Written> = LazyLock::new(|| {
             .find(|bytes| !bytes.is_empty())
             .expect("one of them")
     };
-    let mut tail = newest(tail::list(&exports).expect("listed"));
+    let mut segment = newest(wal::list(&exports).expect("listed"));
     // Otherwise nearly all mutations would hit the preallocated zeros.
-    tail.retain(|byte| *byte != 0);
+    segment.retain(|byte| *byte != 0);
     let record = Record {
         revision: Revision(7),
         value: br#"{"a":1}"#.to_vec(),
     };
     Written {
         export: newest(export::list(&exports).expect("listed")),
-        tail,
+        segment,
         record: record.encode("node/a"),
         revision: store.revision().0,
     }
 });
 
-fn folder_with(export: &[u8], tail: &[u8]) -> tempfile::TempDir {
+fn folder_with(export: &[u8], segment: &[u8]) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("folder");
     std::fs::write(folder.path().join("export-5.jsonl"), export).expect("written");
-    std::fs::write(folder.path().join("tail-5"), tail).expect("written");
+    std::fs::write(folder.path().join("tail-5"), segment).expect("written");
     folder
 }
 
@@ -71,24 +71,24 @@ proptest! {
     #[test]
     fn fuzz_exports_and_tails(
         export in fuzz::damaged(vec![WRITTEN.export.clone()]),
-        tail in fuzz::damaged(vec![WRITTEN.tail.clone()]),
+        segment in fuzz::damaged(vec![WRITTEN.segment.clone()]),
     ) {
-        let folder = folder_with(&export, &tail);
+        let folder = folder_with(&export, &segment);
         let newest = export::newest(folder.path()).expect("readable");
         // An export is read completely or not at all. Trailing data is harmless.
         prop_assert!(newest.is_none() || export.starts_with(&WRITTEN.export));
         prop_assert!(newest.is_some() || export != WRITTEN.export);
         let before = newest.unwrap_or_default().revision;
-        let sequel = tail::after(folder.path(), before).expect("readable");
-        prop_assert!(before <= sequel.reached && sequel.reached <= sequel.promised);
-        prop_assert!(sequel.promised.0 <= WRITTEN.revision);
+        let replay = wal::after(folder.path(), before).expect("readable");
+        prop_assert!(before <= replay.reached && replay.reached <= replay.committed);
+        prop_assert!(replay.committed.0 <= WRITTEN.revision);
     }
 
     #[test]
     fn fuzz_lines(text in fuzz::text()) {
-        prop_assert!(line::decode::<serde_json::Value>(&text).is_none());
-        let written = line::encode(&text).expect("JSON");
-        prop_assert_eq!(line::decode::<String>(&written), Some(text));
+        prop_assert!(json_line::decode::<serde_json::Value>(&text).is_none());
+        let written = json_line::encode(&text).expect("JSON");
+        prop_assert_eq!(json_line::decode::<String>(&written), Some(text));
     }
 
     /// Parts of keys come from certificates, tokens and files.

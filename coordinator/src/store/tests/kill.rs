@@ -40,7 +40,7 @@ fn start(folder: &Path) -> Child {
 #[test]
 fn a_killed_process_has_lost_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let mut said = 0;
+    let mut reported = 0;
     for round in 1..=ROUNDS {
         let mut child = start(folder.path());
         let mut lines = BufReader::new(child.stdout.take().unwrap())
@@ -57,11 +57,15 @@ fn a_killed_process_has_lost_nothing() {
         let last = lines
             .filter_map(|line| line.strip_prefix("written ")?.parse::<u64>().ok())
             .last();
-        said = said.max(last.unwrap_or_default());
+        reported = reported.max(last.unwrap_or_default());
         let store = open(folder.path());
         assert!(store.notices().is_empty());
         let found = all(&store);
-        assert!(found.len() as u64 > said, "{} of {said}", found.len());
+        assert!(
+            found.len() as u64 > reported,
+            "{} of {reported}",
+            found.len()
+        );
         assert!(
             found
                 .iter()
@@ -69,5 +73,5 @@ fn a_killed_process_has_lost_nothing() {
                 .all(|(at, (_, value))| at as u64 == *value)
         );
     }
-    assert!(said > 10 * ROUNDS);
+    assert!(reported > 10 * ROUNDS);
 }

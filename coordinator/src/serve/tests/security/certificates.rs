@@ -1,22 +1,22 @@
 //! Tests with expired, revoked and misused certificates.
 
-use super::super::bench::*;
+use super::super::harness::*;
 use crate::server::problem;
 use quorate_pki::{Authority, Identity, Leaf, Role, TlsMaterial, Usage, client_config};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
-use quorate_proto::v1::operator_client::OperatorClient;
+
 use quorate_proto::v1::*;
 use std::time::{Duration, SystemTime};
 use tokio::net::TcpStream;
 
 /// Loads the coordinator's CA with its private key.
-fn authority(bench: &Bench) -> Authority {
-    let key = std::fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
-    Authority::load(bench.daemon.parts.authority.ca_pem(), &key).unwrap()
+fn load_ca(env: &TestEnv) -> Authority {
+    let key = std::fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
+    Authority::load(env.daemon.parts.auth.ca_pem(), &key).unwrap()
 }
 
-fn issue(bench: &Bench, role: Role, id: &str, usage: Usage, validity: Duration) -> TlsMaterial {
+fn issue(env: &TestEnv, role: Role, id: &str, usage: Usage, validity: Duration) -> TlsMaterial {
     let identity = Identity::new(role, id).unwrap();
     let leaf = Leaf {
         common_name: id.to_owned(),
@@ -26,22 +26,22 @@ fn issue(bench: &Bench, role: Role, id: &str, usage: Usage, validity: Duration) 
         usage,
         validity,
     };
-    let made = authority(bench).issue(&leaf, SystemTime::now()).unwrap();
+    let made = load_ca(env).issue(&leaf, SystemTime::now()).unwrap();
     TlsMaterial {
         cert_chain_pem: made.issued.cert_pem,
         key_pem: made.key_pem,
-        ca_bundle_pem: bench.daemon.parts.authority.ca_pem().to_owned(),
+        ca_bundle_pem: env.daemon.parts.auth.ca_pem().to_owned(),
     }
 }
 
 #[tokio::test]
 async fn a_connection_does_not_outlive_its_certificate() {
-    let bench = Bench::new().await;
+    let env = TestEnv::new().await;
     let short = Duration::from_secs(3);
-    let brief = issue(&bench, Role::Admin, "brief", Usage::Client, short);
-    let mut client = bench.operator(&brief).await;
+    let brief = issue(&env, Role::Admin, "brief", Usage::Client, short);
+    let mut client = env.operator(&brief).await;
     list_nodes(&mut client).await.unwrap();
-    let refused = tokio::time::timeout(LIMIT, async {
+    let refused = tokio::time::timeout(TIMEOUT, async {
         loop {
             if let Err(status) = list_nodes(&mut client).await {
                 return status;
@@ -52,26 +52,26 @@ async fn a_connection_does_not_outlive_its_certificate() {
     let refused = refused.await.expect("it expired");
     assert_eq!(problem(&refused).code, "unauthenticated-expired");
     // A new connection fails too.
-    assert!(!bench.accepts(client_config(&brief).unwrap()).await);
+    assert!(!env.accepts(client_config(&brief).unwrap()).await);
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_on_record_is_nobody() {
-    let bench = Bench::new().await;
+async fn a_node_without_a_record_is_denied() {
+    let env = TestEnv::new().await;
     let day = Duration::from_secs(86_400);
     // The certificate is valid, but the node has no record, as if it had been deleted.
-    let stray = TestNode {
-        address: bench.daemon.session_address,
+    let unknown = TestNode {
+        address: env.daemon.session_address,
         id: "01jd0000000000000000000001".to_owned(),
         material: issue(
-            &bench,
+            &env,
             Role::Agent,
             "01jd0000000000000000000001",
             Usage::Client,
             day,
         ),
     };
-    let mut client = stray.client().await.unwrap();
+    let mut client = unknown.client().await.unwrap();
     let digest = format!("sha256:{}", "0".repeat(64));
     let fetch = client
         .fetch_artifact(FetchArtifactRequest { digest, offset: 0 })
@@ -86,8 +86,8 @@ async fn a_node_that_is_not_on_record_is_nobody() {
 }
 
 #[tokio::test]
-async fn a_certificate_for_the_other_side_is_none() {
-    let bench = Bench::new().await;
+async fn server_and_coordinator_certificates_are_not_accepted_from_clients() {
+    let env = TestEnv::new().await;
     let day = Duration::from_secs(86_400);
     for (role, usage, good) in [
         (Role::Admin, Usage::Client, true),
@@ -95,16 +95,16 @@ async fn a_certificate_for_the_other_side_is_none() {
         (Role::Coordinator, Usage::Server, false),
         (Role::Coordinator, Usage::Client, false),
     ] {
-        let material = issue(&bench, role, "x", usage, day);
-        let accepted = bench.accepts(client_config(&material).unwrap()).await;
+        let material = issue(&env, role, "x", usage, day);
+        let accepted = env.accepts(client_config(&material).unwrap()).await;
         assert_eq!(accepted, good, "{role:?} {usage:?}");
     }
 }
 
 #[tokio::test]
-async fn an_agent_speaks_for_itself_alone() {
-    let bench = Bench::new().await;
-    let (one, two) = (bench.node("n1").await, bench.node("n2").await);
+async fn an_agent_cannot_impersonate_another() {
+    let env = TestEnv::new().await;
+    let (one, two) = (env.node("n1").await, env.node("n2").await);
     let mut honest = two.session().await;
     let liar = one.session().await;
     // These messages carry no node identity, so they always apply to the sender.
@@ -118,26 +118,26 @@ async fn an_agent_speaks_for_itself_alone() {
         }),
         ..NodeReport::default()
     };
-    liar.say(FromAgent::Report(Box::new(report))).await;
-    until(|| async { bench.listed("n1").await.host.is_some() }).await;
-    assert!(bench.listed("n2").await.host.is_none());
+    liar.send(FromAgent::Report(Box::new(report))).await;
+    until(|| async { env.listed("n1").await.host.is_some() }).await;
+    assert!(env.listed("n2").await.host.is_none());
     // A second hello with another node's ID is ignored.
     let hello = Hello {
         node_id: two.id.clone(),
         agent_version: "6.6.6".into(),
         ..Hello::default()
     };
-    liar.say(FromAgent::Hello(hello)).await;
-    liar.say(FromAgent::Heartbeat(Heartbeat::default())).await;
+    liar.send(FromAgent::Hello(hello)).await;
+    liar.send(FromAgent::Heartbeat(Heartbeat::default())).await;
     let order = Acknowledge {
         id: "for-n2".to_owned(),
     };
     let message = CoordinatorMessage {
         message: Some(ToAgent::Acknowledge(order.clone())),
     };
-    bench.daemon.parts.sessions.send("n2", message).unwrap();
+    env.daemon.parts.sessions.send("n2", message).unwrap();
     assert_eq!(honest.next().await, Some(ToAgent::Acknowledge(order)));
-    let listed = bench.listed("n2").await;
+    let listed = env.listed("n2").await;
     assert!(
         listed.connected && listed.agent_version == "1.2.3",
         "{listed:?}"
@@ -145,12 +145,12 @@ async fn an_agent_speaks_for_itself_alone() {
 }
 
 #[tokio::test]
-async fn a_revoked_agent_cannot_come_back_with_what_it_renewed() {
-    let bench = Bench::new().await;
-    let mut node = bench.node("n1").await;
+async fn revocation_covers_renewed_certificates() {
+    let env = TestEnv::new().await;
+    let mut node = env.node("n1").await;
     node.renew().await.unwrap();
     let mut session = node.session().await;
-    bench.revoke_node("n1").await;
+    env.revoke_node("n1").await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
     assert_eq!(session.next().await, None);
     assert!(node.renew().await.is_none());
@@ -158,8 +158,8 @@ async fn a_revoked_agent_cannot_come_back_with_what_it_renewed() {
 
 #[tokio::test]
 async fn older_tls_and_plain_text_are_refused_on_both_ports() {
-    let bench = Bench::new().await;
-    for address in [bench.daemon.session_address, bench.daemon.enroll_address] {
+    let env = TestEnv::new().await;
+    for address in [env.daemon.session_address, env.daemon.enroll_address] {
         assert!(!answers(address, CLIENT_HELLO_OF_TLS_1_2).await);
         assert!(!answers(address, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await);
         assert!(!answers(address, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await);
@@ -181,7 +181,7 @@ async fn answers(address: std::net::SocketAddr, bytes: &[u8]) -> bool {
     stream.write_all(bytes).await.unwrap();
     let mut heard = Vec::new();
     // The server closes the connection, possibly after an alert.
-    let _ = tokio::time::timeout(LIMIT, stream.read_to_end(&mut heard))
+    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut heard))
         .await
         .expect("it is closed");
     !heard.is_empty() && heard[0] != ALERT

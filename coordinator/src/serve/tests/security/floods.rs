@@ -1,6 +1,6 @@
 //! Tests that oversized, slow and endless requests are limited and do not block other clients.
 
-use super::super::bench::*;
+use super::super::harness::*;
 use quorate_pki::{client_config, pinned_client_config};
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
 use quorate_proto::v1::operator_client::OperatorClient;
@@ -18,19 +18,19 @@ use tonic::metadata::MetadataValue;
 /// More connections than one client needs, and far fewer than the limits.
 const MANY: usize = 200;
 
-async fn is_served(bench: &Bench) -> bool {
-    let mut admin = bench.operator(&bench.admin).await;
+async fn is_served(env: &TestEnv) -> bool {
+    let mut admin = env.operator(&env.admin).await;
     let list = list_nodes(&mut admin);
-    timeout(LIMIT / 2, list)
+    timeout(TIMEOUT / 2, list)
         .await
         .is_ok_and(|answer| answer.is_ok())
 }
 
 #[tokio::test]
-async fn connections_that_say_nothing_or_almost_nothing_hold_up_nobody() {
-    let bench = Bench::new().await;
+async fn idle_and_trickling_connections_block_nobody() {
+    let env = TestEnv::new().await;
     let mut slow = Vec::new();
-    for address in [bench.daemon.session_address, bench.daemon.enroll_address] {
+    for address in [env.daemon.session_address, env.daemon.enroll_address] {
         for at in 0..MANY {
             let mut stream = TcpStream::connect(address).await.unwrap();
             if at % 2 == 0 {
@@ -43,9 +43,9 @@ async fn connections_that_say_nothing_or_almost_nothing_hold_up_nobody() {
             slow.push(stream);
         }
     }
-    assert!(is_served(&bench).await);
-    let token = bench.token("n1").await;
-    bench.node("n2").await;
+    assert!(is_served(&env).await);
+    let token = env.token("n1").await;
+    env.node("n2").await;
     assert!(!token.secret.is_empty());
     // Trickling bytes does not extend the handshake timeout.
     let mut dripping = slow.swap_remove(0);
@@ -61,7 +61,7 @@ async fn connections_that_say_nothing_or_almost_nothing_hold_up_nobody() {
         .await
         .expect("it is closed");
     for mut stream in slow {
-        let ended = timeout(LIMIT, stream.read(&mut [0; 16]))
+        let ended = timeout(TIMEOUT, stream.read(&mut [0; 16]))
             .await
             .expect("it is closed");
         // The server sends at most an alert before closing.
@@ -71,9 +71,9 @@ async fn connections_that_say_nothing_or_almost_nothing_hold_up_nobody() {
 
 /// An enrollment connection that sends no HTTP/2 preface, or only part of it, is closed after half a minute.
 #[tokio::test]
-async fn an_enrolment_that_never_begins_is_ended() {
-    let bench = Bench::new().await;
-    let pin = bench.token("").await.pin;
+async fn an_idle_enrollment_connection_is_closed() {
+    let env = TestEnv::new().await;
+    let pin = env.token("").await.pin;
     let mut ends = tokio::task::JoinSet::new();
     for said in [
         &b""[..],
@@ -81,7 +81,7 @@ async fn an_enrolment_that_never_begins_is_ended() {
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0",
     ] {
         let connector = TlsConnector::from(Arc::new(pinned_client_config(&pin).unwrap()));
-        let address = bench.daemon.enroll_address;
+        let address = env.daemon.enroll_address;
         ends.spawn(async move {
             let name = rustls_pki_types::ServerName::try_from("localhost").unwrap();
             let stream = TcpStream::connect(address).await.unwrap();
@@ -95,14 +95,14 @@ async fn an_enrolment_that_never_begins_is_ended() {
             timeout(Duration::from_secs(45), end).await.is_ok()
         });
     }
-    assert!(is_served(&bench).await);
+    assert!(is_served(&env).await);
     assert_eq!(ends.join_all().await, [true; 3]);
 }
 
 #[tokio::test]
-async fn what_is_too_large_is_refused_and_the_connection_goes_on() {
-    let bench = Bench::new().await;
-    let mut admin = bench.operator(&bench.admin).await;
+async fn oversized_messages_are_rejected() {
+    let env = TestEnv::new().await;
+    let mut admin = env.operator(&env.admin).await;
     let plan = PlanRequest {
         file: "x".repeat(MAX_MESSAGE_BYTES),
         ..PlanRequest::default()
@@ -111,7 +111,7 @@ async fn what_is_too_large_is_refused_and_the_connection_goes_on() {
     assert_eq!(refused.code(), Code::OutOfRange);
     list_nodes(&mut admin).await.unwrap();
 
-    let node = bench.node("n1").await;
+    let node = env.node("n1").await;
     let mut session = node.session().await;
     let report = NodeReport {
         host: Some(HostFacts {
@@ -121,52 +121,51 @@ async fn what_is_too_large_is_refused_and_the_connection_goes_on() {
         ..NodeReport::default()
     };
     session
-        .say(agent_message::Message::Report(Box::new(report)))
+        .send(agent_message::Message::Report(Box::new(report)))
         .await;
     assert_eq!(
         session.next().await,
         None,
         "the session ends and the report is dropped"
     );
-    assert!(bench.listed("n1").await.host.is_none());
+    assert!(env.listed("n1").await.host.is_none());
 
-    let token = bench.token("n2").await;
+    let token = env.token("n2").await;
     let key = quorate_pki::KeyRequest::generate().unwrap();
     let mut request = enroll_request(&token, "n2", &key);
     request.machine_id = "m".repeat(MAX_ENROLL_BYTES);
     assert_eq!(
-        bench.enroll(&token, request).await.unwrap_err().code(),
+        env.enroll(&token, request).await.unwrap_err().code(),
         Code::OutOfRange
     );
-    bench
-        .enroll(&token, enroll_request(&token, "n2", &key))
+    env.enroll(&token, enroll_request(&token, "n2", &key))
         .await
         .unwrap();
 }
 
 #[tokio::test]
 async fn headers_are_bounded() {
-    let bench = Bench::new().await;
-    let config = client_config(&bench.admin).unwrap();
-    let channel = dial(bench.daemon.session_address, config).await.unwrap();
+    let env = TestEnv::new().await;
+    let config = client_config(&env.admin).unwrap();
+    let channel = dial(env.daemon.session_address, config).await.unwrap();
     let mut client = OperatorClient::new(channel);
     let mut request = tonic::Request::new(ListNodesRequest::default());
     let long = MetadataValue::try_from("x".repeat(64 * 1024)).unwrap();
     request.metadata_mut().insert("x-long", long);
     assert!(
-        timeout(LIMIT, client.list_nodes(request))
+        timeout(TIMEOUT, client.list_nodes(request))
             .await
             .expect("an answer")
             .is_err()
     );
-    assert!(is_served(&bench).await);
+    assert!(is_served(&env).await);
 }
 
 #[tokio::test]
-async fn streams_without_an_end_leave_room_for_others() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
-    let other = bench.node("n2").await;
+async fn idle_streams_do_not_block_other_clients() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
+    let other = env.node("n2").await;
     // Open the maximum number of streams, each a session that never sends a hello.
     let client = node.client().await.unwrap();
     let mut open = tokio::task::JoinSet::new();
@@ -175,11 +174,11 @@ async fn streams_without_an_end_leave_room_for_others() {
         open.spawn(async move { client.session(silent).await?.into_inner().message().await });
     }
     let session = other.session().await;
-    assert!(is_served(&bench).await);
+    assert!(is_served(&env).await);
     session
-        .say(agent_message::Message::Heartbeat(Heartbeat::default()))
+        .send(agent_message::Message::Heartbeat(Heartbeat::default()))
         .await;
-    assert!(bench.listed("n2").await.connected);
+    assert!(env.listed("n2").await.connected);
     // Silent sessions are closed.
     assert!(open.try_join_next().is_none(), "they were open meanwhile");
     let ended = timeout(Duration::from_secs(15), open.join_all()).await;
@@ -190,13 +189,13 @@ async fn streams_without_an_end_leave_room_for_others() {
             Some(coordinator_message::Message::Goodbye(_))
         ));
     }
-    assert!(!bench.listed("n1").await.connected);
+    assert!(!env.listed("n1").await.connected);
 }
 
 #[tokio::test]
 async fn metrics_are_served_past_slow_readers() {
-    let bench = Bench::new().await;
-    let address: SocketAddr = bench.daemon.metrics_address.unwrap();
+    let env = TestEnv::new().await;
+    let address: SocketAddr = env.daemon.metrics_address.unwrap();
     let mut slow = Vec::new();
     for _ in 0..15 {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -209,7 +208,7 @@ async fn metrics_are_served_past_slow_readers() {
         .await
         .unwrap();
     let mut answer = String::new();
-    timeout(LIMIT, stream.read_to_string(&mut answer))
+    timeout(TIMEOUT, stream.read_to_string(&mut answer))
         .await
         .expect("an answer")
         .unwrap();
@@ -217,7 +216,7 @@ async fn metrics_are_served_past_slow_readers() {
     for mut stream in slow {
         let mut rest = Vec::new();
         // The header timeout is five seconds.
-        let _ = timeout(LIMIT, stream.read_to_end(&mut rest))
+        let _ = timeout(TIMEOUT, stream.read_to_end(&mut rest))
             .await
             .expect("it is closed");
     }

@@ -1,6 +1,6 @@
 //! Calls every method in the descriptor with every role, and compares the outcome with the authorization table.
 
-use super::super::bench::*;
+use super::super::harness::*;
 use crate::server::authorize::rule;
 use crate::server::authorize::tests::described as methods;
 use crate::server::problem;
@@ -20,28 +20,28 @@ async fn refusal(channel: &Channel, path: &str) -> Option<Problem> {
     let path = PathAndQuery::try_from(path).unwrap();
     let call = client.unary(Request::new(()), path, ProstCodec::<(), ()>::default());
     // A stream that stays open was authorized.
-    let answer = timeout(LIMIT / 5, call).await.ok()?;
+    let answer = timeout(TIMEOUT / 5, call).await.ok()?;
     let problem = problem(&answer.err()?);
     let refused = problem.code.starts_with("denied-role") || problem.code == "denied-method";
     refused.then_some(problem)
 }
 
-async fn channel(bench: &Bench, who: &TlsMaterial) -> Channel {
+async fn channel(env: &TestEnv, who: &TlsMaterial) -> Channel {
     let config = client_config(who).unwrap();
-    dial(bench.daemon.session_address, config).await.unwrap()
+    dial(env.daemon.session_address, config).await.unwrap()
 }
 
 #[tokio::test]
 async fn every_method_by_every_role() {
-    let bench = Bench::new().await;
+    let env = TestEnv::new().await;
     let callers = [
-        (Role::Viewer, bench.user("eve", "viewer").await),
-        (Role::Operator, bench.user("otto", "operator").await),
-        (Role::Admin, bench.admin.clone()),
-        (Role::Agent, bench.node("n1").await.material),
+        (Role::Viewer, env.user("eve", "viewer").await),
+        (Role::Operator, env.user("otto", "operator").await),
+        (Role::Admin, env.admin.clone()),
+        (Role::Agent, env.node("n1").await.material),
     ];
     for (role, material) in &callers {
-        let channel = channel(&bench, material).await;
+        let channel = channel(&env, material).await;
         for path in methods().iter().filter(|path| !path.contains("Enrollment")) {
             let refused = refusal(&channel, path).await;
             let admitted = rule(path).is_some_and(|allowed| allowed.admits(Some(*role)));
@@ -51,11 +51,11 @@ async fn every_method_by_every_role() {
 }
 
 #[tokio::test]
-async fn without_a_certificate_there_is_enrolment_and_nothing_else() {
-    let bench = Bench::new().await;
-    let pin = bench.token("").await.pin;
+async fn only_enrollment_works_without_a_certificate() {
+    let env = TestEnv::new().await;
+    let pin = env.token("").await.pin;
     let config = pinned_client_config(&pin).unwrap();
-    let channel = dial(bench.daemon.enroll_address, config).await.unwrap();
+    let channel = dial(env.daemon.enroll_address, config).await.unwrap();
     for path in methods() {
         let refused = refusal(&channel, &path).await;
         assert_eq!(refused.is_none(), path.ends_with("/Enroll"), "{path}");
@@ -63,9 +63,9 @@ async fn without_a_certificate_there_is_enrolment_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn what_is_in_no_table_is_refused_to_everybody() {
-    let bench = Bench::new().await;
-    let channel = channel(&bench, &bench.admin).await;
+async fn unlisted_methods_are_denied() {
+    let env = TestEnv::new().await;
+    let channel = channel(&env, &env.admin).await;
     for path in [
         "/quorate.v1.Operator/NewOne",
         "/quorate.v1.Operator/listnodes",

@@ -1,6 +1,6 @@
 //! Passes secrets through every flow, then checks that no file, response or log contains them.
 
-use super::super::bench::*;
+use super::super::harness::*;
 use quorate_pki::KeyRequest;
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::*;
@@ -36,7 +36,7 @@ impl<'a> MakeWriter<'a> for Log {
 }
 
 /// The longest line of a PEM key, which any leak would contain.
-fn heart(pem: &str) -> String {
+fn longest_line(pem: &str) -> String {
     pem.lines()
         .filter(|line| !line.starts_with('-'))
         .max_by_key(|line| line.len())
@@ -75,25 +75,24 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         .finish();
     // All tasks of this test run on this thread.
     let guard = tracing::subscriber::set_default(subscriber);
-    let bench = Bench::new().await;
-    let unused = bench.token("n9").await;
-    let token = bench.token("n1").await;
+    let env = TestEnv::new().await;
+    let unused = env.token("n9").await;
+    let token = env.token("n1").await;
     let key = KeyRequest::generate().unwrap();
     let request = enroll_request(&token, "n1", &key);
     let debugged = format!("{request:?} {token:?} {key:?}");
-    let enrolled = bench.enroll(&token, request).await.unwrap();
+    let enrolled = env.enroll(&token, request).await.unwrap();
     // Replays and guesses are audited, but without the secret.
     let other = KeyRequest::generate().unwrap();
-    bench
-        .enroll(&token, enroll_request(&token, "n1", &other))
+    env.enroll(&token, enroll_request(&token, "n1", &other))
         .await
         .unwrap_err();
     let mut guess = enroll_request(&unused, "n9", &other);
     guess.token_secret.push('x');
-    bench.enroll(&unused, guess).await.unwrap_err();
-    let user = bench.user("eve", "viewer").await;
+    env.enroll(&unused, guess).await.unwrap_err();
+    let user = env.user("eve", "viewer").await;
     let node = TestNode {
-        address: bench.daemon.session_address,
+        address: env.daemon.session_address,
         id: enrolled.node_id,
         material: quorate_pki::TlsMaterial {
             cert_chain_pem: enrolled.certificate_pem,
@@ -113,18 +112,18 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     };
     let done = Box::new(done);
     let printed = format!("{done:?} {:?}", FromAgent::Done(done.clone()));
-    session.say(FromAgent::Done(done)).await;
+    session.send(FromAgent::Done(done)).await;
     session
-        .say(FromAgent::Report(Box::new(NodeReport {
+        .send(FromAgent::Report(Box::new(NodeReport {
             sequence: 1,
             host: Some(HostFacts::default()),
             ..NodeReport::default()
         })))
         .await;
-    until(|| async { bench.listed("n1").await.host.is_some() }).await;
+    until(|| async { env.listed("n1").await.host.is_some() }).await;
 
-    let mut admin = bench.operator(&bench.admin).await;
-    let audit = bench.audit().await;
+    let mut admin = env.operator(&env.admin).await;
+    let audit = env.audit().await;
     let tokens = admin
         .list_tokens(ListTokensRequest::default())
         .await
@@ -147,21 +146,24 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let secrets = [
         ("a token that was used", token.secret.to_string()),
         ("a token that was not", unused.secret.to_string()),
-        ("an agent's key", heart(&key.key_pem)),
-        ("a user's key", heart(&user.key_pem)),
-        ("the first admin's key", heart(&bench.admin.key_pem)),
+        ("an agent's key", longest_line(&key.key_pem)),
+        ("a user's key", longest_line(&user.key_pem)),
+        ("the first admin's key", longest_line(&env.admin.key_pem)),
         ("sealed material", SEALED.to_owned()),
     ];
     // Closing the store writes a full export.
-    bench.daemon.parts.store.close().await;
+    env.daemon.parts.store.close().await;
     let mut seen = 0;
-    assert_absent(&bench.state(), &secrets, &mut seen);
+    assert_absent(&env.state(), &secrets, &mut seen);
     assert!(seen >= 5, "there are files to look into");
     drop(guard);
     let log = log.0.lock().unwrap().clone();
     assert!(contains(&log, "enrolled a node"), "the log was taken");
-    let ca_key = fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
-    for (what, secret) in secrets.iter().chain(&[("the CA's key", heart(&ca_key))]) {
+    let ca_key = fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
+    for (what, secret) in secrets
+        .iter()
+        .chain(&[("the CA's key", longest_line(&ca_key))])
+    {
         for (place, text) in [
             ("the log", log.as_slice()),
             ("answers", answers.as_bytes()),

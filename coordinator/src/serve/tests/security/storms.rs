@@ -1,7 +1,7 @@
 //! Tests of reconnect storms: which connections are accepted or rejected, and that other clients are not delayed.
 
-use super::super::bench::*;
-use crate::server::gate::{Bound, Limits, OF_A_NODE};
+use super::super::harness::*;
+use crate::server::limits::{Bound, Limits, PER_NODE};
 use crate::server::{bind, listener};
 use quorate_pki::{OPERATOR, TlsMaterial, client_config};
 use rustls::{AlertDescription, ClientConfig, ClientConnection, Error as TlsError};
@@ -17,34 +17,34 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-const ROOM: Bound = Bound::new(50, 50);
+const GENEROUS: Bound = Bound::new(50, 50);
 
 /// A separate listener that accepts connections and keeps them open.
-struct Door {
+struct TestAcceptor {
     /// The number of handshakes that the server has completed, and whose permits are released.
-    inside: watch::Receiver<usize>,
+    accepted: watch::Receiver<usize>,
     address: SocketAddr,
     _open: DropGuard,
 }
 
-fn door(bench: &Bench, limits: Limits) -> Door {
+fn acceptor(env: &TestEnv, limits: Limits) -> TestAcceptor {
     let listening = bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = listening.local_addr().unwrap();
     let stop = CancellationToken::new();
-    let authority = Arc::clone(&bench.daemon.parts.authority);
-    let config = move || authority.mutual_config();
-    let mut accepted = listener::accept(listening, config, limits, Handle::current(), stop.clone());
-    let (count, inside) = watch::channel(0);
+    let auth = Arc::clone(&env.daemon.parts.auth);
+    let config = move || auth.mutual_config();
+    let mut incoming = listener::accept(listening, config, limits, Handle::current(), stop.clone());
+    let (count, accepted) = watch::channel(0);
     tokio::spawn(async move {
         let mut kept = Vec::new();
-        while let Some(connection) = accepted.recv().await {
+        while let Some(connection) = incoming.recv().await {
             kept.push(connection);
             count.send_replace(kept.len());
         }
     });
-    Door {
+    TestAcceptor {
         address,
-        inside,
+        accepted,
         _open: stop.drop_guard(),
     }
 }
@@ -62,18 +62,18 @@ fn hello(config: ClientConfig) -> Vec<u8> {
 }
 
 /// Sends a ClientHello, reads the reply, and then stalls.
-async fn stuck(address: SocketAddr, material: &TlsMaterial) -> TcpStream {
+async fn stalled_handshake(address: SocketAddr, material: &TlsMaterial) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let hello = hello(client_config(material).unwrap());
     stream.write_all(&hello).await.unwrap();
-    let answered = timeout(LIMIT, stream.read(&mut [0; 16])).await.unwrap();
+    let answered = timeout(TIMEOUT, stream.read(&mut [0; 16])).await.unwrap();
     assert!(answered.unwrap() > 7, "an answer, and no alert");
     stream
 }
 
-async fn shake(stream: TcpStream, material: &TlsMaterial) -> Result<(), TlsError> {
+async fn handshake(stream: TcpStream, material: &TlsMaterial) -> Result<(), TlsError> {
     let connector = TlsConnector::from(Arc::new(client_config(material).unwrap()));
-    let shaken = timeout(LIMIT, connector.connect(name(), stream)).await;
+    let shaken = timeout(TIMEOUT, connector.connect(name(), stream)).await;
     let Err(error) = shaken.expect("not held up") else {
         return Ok(());
     };
@@ -81,29 +81,29 @@ async fn shake(stream: TcpStream, material: &TlsMaterial) -> Result<(), TlsError
     Err(*inner.downcast::<TlsError>().expect("an error of TLS"))
 }
 
-async fn come(address: SocketAddr, material: &TlsMaterial) -> Result<(), TlsError> {
-    shake(TcpStream::connect(address).await.unwrap(), material).await
+async fn connect_tls(address: SocketAddr, material: &TlsMaterial) -> Result<(), TlsError> {
+    handshake(TcpStream::connect(address).await.unwrap(), material).await
 }
 
 #[tokio::test]
-async fn beyond_its_share_an_address_is_turned_away_and_others_are_not() {
-    let bench = Bench::new().await;
-    let door = door(
-        &bench,
+async fn an_address_over_its_limit_is_rejected_and_others_are_not() {
+    let env = TestEnv::new().await;
+    let acceptor = acceptor(
+        &env,
         Limits {
             silent: Bound::new(5, 3),
-            waiting: ROOM,
-            operators: ROOM,
-            connections: ROOM,
+            waiting: GENEROUS,
+            operators: GENEROUS,
+            connections: GENEROUS,
         },
     );
     let mut held = Vec::new();
     for _ in 0..3 {
-        held.push(TcpStream::connect(door.address).await.unwrap());
+        held.push(TcpStream::connect(acceptor.address).await.unwrap());
     }
-    let mut fourth = TcpStream::connect(door.address).await.unwrap();
+    let mut fourth = TcpStream::connect(acceptor.address).await.unwrap();
     let mut said = Vec::new();
-    let end = timeout(LIMIT, fourth.read_to_end(&mut said)).await;
+    let end = timeout(TIMEOUT, fourth.read_to_end(&mut said)).await;
     end.expect("turned away at once").unwrap();
     assert_eq!(
         said,
@@ -112,74 +112,81 @@ async fn beyond_its_share_an_address_is_turned_away_and_others_are_not() {
     );
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
-    let other = socket.connect(door.address).await.unwrap();
-    assert_eq!(shake(other, &bench.admin).await, Ok(()));
+    let other = socket.connect(acceptor.address).await.unwrap();
+    assert_eq!(handshake(other, &env.admin).await, Ok(()));
 }
 
 #[tokio::test]
-async fn agents_that_find_no_place_are_told_so_and_operators_have_their_own() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
-    let door = door(
-        &bench,
+async fn agents_and_operators_have_separate_handshake_limits() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
+    let acceptor = acceptor(
+        &env,
         Limits {
-            silent: ROOM,
+            silent: GENEROUS,
             waiting: Bound::new(3, 3),
             operators: Bound::new(1, 1),
-            connections: ROOM,
+            connections: GENEROUS,
         },
     );
-    assert_eq!(come(door.address, &node.material).await, Ok(()));
-    until(async || *door.inside.borrow() == 1).await;
+    assert_eq!(connect_tls(acceptor.address, &node.material).await, Ok(()));
+    until(async || *acceptor.accepted.borrow() == 1).await;
     let mut held = Vec::new();
     for _ in 0..3 {
-        held.push(stuck(door.address, &node.material).await);
+        held.push(stalled_handshake(acceptor.address, &node.material).await);
     }
     let busy = TlsError::AlertReceived(AlertDescription::InternalError);
-    assert_eq!(come(door.address, &node.material).await, Err(busy.clone()));
-    assert_eq!(come(door.address, &bench.admin).await, Ok(()));
-    until(async || *door.inside.borrow() == 2).await;
+    assert_eq!(
+        connect_tls(acceptor.address, &node.material).await,
+        Err(busy.clone())
+    );
+    assert_eq!(connect_tls(acceptor.address, &env.admin).await, Ok(()));
+    until(async || *acceptor.accepted.borrow() == 2).await;
     // A full operator lane rejects operators in the same way.
-    let _held = stuck(door.address, &bench.admin).await;
-    assert_eq!(come(door.address, &bench.admin).await, Err(busy));
+    let _held = stalled_handshake(acceptor.address, &env.admin).await;
+    assert_eq!(connect_tls(acceptor.address, &env.admin).await, Err(busy));
     held.pop();
-    until(async || come(door.address, &node.material).await.is_ok()).await;
+    until(async || connect_tls(acceptor.address, &node.material).await.is_ok()).await;
 }
 
 #[tokio::test]
 async fn one_agent_cannot_take_all_connections() {
-    let bench = Bench::new().await;
-    let (greedy, other) = (bench.node("n1").await, bench.node("n2").await);
-    let door = door(&bench, Limits::MUTUAL);
-    for _ in 0..OF_A_NODE.each {
-        come(door.address, &greedy.material).await.unwrap();
+    let env = TestEnv::new().await;
+    let (greedy, other) = (env.node("n1").await, env.node("n2").await);
+    let acceptor = acceptor(&env, Limits::MUTUAL);
+    for _ in 0..PER_NODE.each {
+        connect_tls(acceptor.address, &greedy.material)
+            .await
+            .unwrap();
     }
-    until(async || *door.inside.borrow() == OF_A_NODE.each).await;
+    until(async || *acceptor.accepted.borrow() == PER_NODE.each).await;
     let connector = TlsConnector::from(Arc::new(client_config(&greedy.material).unwrap()));
-    let stream = TcpStream::connect(door.address).await.unwrap();
+    let stream = TcpStream::connect(acceptor.address).await.unwrap();
     let mut stream = connector.connect(name(), stream).await.unwrap();
     assert!(
-        timeout(LIMIT, stream.read_u8())
+        timeout(TIMEOUT, stream.read_u8())
             .await
             .expect("closed")
             .is_err()
     );
-    come(door.address, &other.material).await.unwrap();
-    until(async || *door.inside.borrow() == OF_A_NODE.each + 1).await;
+    connect_tls(acceptor.address, &other.material)
+        .await
+        .unwrap();
+    until(async || *acceptor.accepted.borrow() == PER_NODE.each + 1).await;
 }
 
 /// Agents do not offer the operator ALPN protocol, so operators never queue behind them.
 #[tokio::test]
-async fn only_who_is_no_agent_says_so() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+async fn only_operators_offer_the_operator_protocol() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let names = |material| client_config(material).unwrap().alpn_protocols;
     assert_eq!(names(&node.material), [b"h2".to_vec()]);
-    assert_eq!(names(&bench.admin), [b"h2".to_vec(), OPERATOR.to_vec()]);
+    assert_eq!(names(&env.admin), [b"h2".to_vec(), OPERATOR.to_vec()]);
     // The protocol grants no permissions.
     let mut config = client_config(&node.material).unwrap();
     config.alpn_protocols.push(OPERATOR.to_vec());
-    let channel = dial(bench.daemon.session_address, config).await.unwrap();
+    let channel = dial(env.daemon.session_address, config).await.unwrap();
     let mut claims = quorate_proto::v1::operator_client::OperatorClient::new(channel);
     let refused = claims
         .list_tokens(quorate_proto::v1::ListTokensRequest::default())
@@ -192,15 +199,15 @@ async fn only_who_is_no_agent_says_so() {
 #[tokio::test]
 async fn half_open_handshakes_are_closed_in_time() {
     const EACH: usize = 150;
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let mut session = node.session().await;
     let hello = hello(client_config(&node.material).unwrap());
     let begun = Instant::now();
     let mut ends = tokio::task::JoinSet::new();
     for said in [&hello[..0], &hello[..20], &hello[..]] {
         for _ in 0..EACH {
-            let mut stream = TcpStream::connect(bench.daemon.session_address)
+            let mut stream = TcpStream::connect(env.daemon.session_address)
                 .await
                 .unwrap();
             stream.write_all(said).await.unwrap();
@@ -217,7 +224,7 @@ async fn half_open_handshakes_are_closed_in_time() {
             ..Default::default()
         };
         session
-            .say(quorate_proto::v1::agent_message::Message::Heartbeat(beat))
+            .send(quorate_proto::v1::agent_message::Message::Heartbeat(beat))
             .await;
         let heard = timeout(Duration::from_secs(2), session.next()).await;
         assert!(heard.expect("answered in time").is_some());
@@ -232,7 +239,7 @@ async fn half_open_handshakes_are_closed_in_time() {
 
 /// The agent's queue fills up, and messages to other agents are still delivered.
 #[tokio::test]
-async fn an_agent_that_never_reads_costs_its_own_queue() {
+async fn an_agent_that_never_reads_fills_only_its_own_queue() {
     use quorate_proto::v1::coordinator_message::Message;
     use quorate_proto::v1::{CoordinatorMessage, Delivery, Order};
     let order = |id: &str| CoordinatorMessage {
@@ -245,11 +252,11 @@ async fn an_agent_that_never_reads_costs_its_own_queue() {
             sealed: Vec::new(),
         }))),
     };
-    let bench = Bench::new().await;
-    let (deaf, other) = (bench.node("deaf").await, bench.node("other").await);
+    let env = TestEnv::new().await;
+    let (deaf, other) = (env.node("deaf").await, env.node("other").await);
     let _unread = deaf.session().await;
     let mut read = other.session().await;
-    let sessions = &bench.daemon.parts.sessions;
+    let sessions = &env.daemon.parts.sessions;
     let mut taken = 0;
     let mut refused = 0;
     for sent in 0..400 {
@@ -267,5 +274,5 @@ async fn an_agent_that_never_reads_costs_its_own_queue() {
     // The queue, plus the 256 KiB messages that fit into both sides' windows and buffers.
     assert!(taken <= 64 + 32, "{taken} were taken");
     assert!(refused >= 300, "{refused} were refused");
-    assert!(bench.listed("other").await.connected);
+    assert!(env.listed("other").await.connected);
 }

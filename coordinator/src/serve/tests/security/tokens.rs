@@ -1,6 +1,6 @@
 //! Tests of misused join tokens, over the real enrollment port.
 
-use super::super::bench::*;
+use super::super::harness::*;
 use crate::server::problem;
 use quorate_pki::{KeyRequest, pinned_client_config};
 use quorate_proto::token::JoinToken;
@@ -14,9 +14,9 @@ use zeroize::Zeroizing;
 /// The number of racing machines, which is below the limit of failed enrollments.
 const AT_ONCE: usize = 9;
 
-async fn code(bench: &Bench, token: &JoinToken, name: &str) -> String {
+async fn code(env: &TestEnv, token: &JoinToken, name: &str) -> String {
     let key = KeyRequest::generate().unwrap();
-    let answer = bench.enroll(token, enroll_request(token, name, &key)).await;
+    let answer = env.enroll(token, enroll_request(token, name, &key)).await;
     answer
         .err()
         .map_or("let in".to_owned(), |status| problem(&status).code)
@@ -24,15 +24,15 @@ async fn code(bench: &Bench, token: &JoinToken, name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn of_machines_that_race_for_one_token_one_wins() {
-    let bench = Arc::new(Bench::new().await);
-    let token = bench.token("").await;
+    let env = Arc::new(TestEnv::new().await);
+    let token = env.token("").await;
     let start = Arc::new(Barrier::new(AT_ONCE));
     let mut machines = tokio::task::JoinSet::new();
     for at in 0..AT_ONCE {
-        let (bench, token, start) = (Arc::clone(&bench), token.clone(), Arc::clone(&start));
+        let (env, token, start) = (Arc::clone(&env), token.clone(), Arc::clone(&start));
         machines.spawn(async move {
             start.wait().await;
-            code(&bench, &token, &format!("n{at}")).await
+            code(&env, &token, &format!("n{at}")).await
         });
     }
     let mut codes = machines.join_all().await;
@@ -40,13 +40,13 @@ async fn of_machines_that_race_for_one_token_one_wins() {
     let mut expected = vec!["denied-token-used"; AT_ONCE - 1];
     expected.push("let in");
     assert_eq!(codes, expected);
-    assert_eq!(bench.daemon.parts.authority.nodes().unwrap().len(), 1);
+    assert_eq!(env.daemon.parts.auth.nodes().unwrap().len(), 1);
 }
 
 #[tokio::test]
-async fn guessing_is_stopped_and_tells_nothing() {
-    let bench = Bench::new().await;
-    let token = bench.token("n1").await;
+async fn guessing_is_rate_limited_and_reveals_nothing() {
+    let env = TestEnv::new().await;
+    let token = env.token("n1").await;
     let wrong_secret = JoinToken {
         secret: Zeroizing::new("x".repeat(43)),
         ..token.clone()
@@ -58,7 +58,7 @@ async fn guessing_is_stopped_and_tells_nothing() {
     let key = KeyRequest::generate().unwrap();
     let mut answers = Vec::new();
     for guess in [&wrong_secret, &wrong_id] {
-        let refused = bench
+        let refused = env
             .enroll(guess, enroll_request(guess, "n1", &key))
             .await
             .unwrap_err();
@@ -73,28 +73,28 @@ async fn guessing_is_stopped_and_tells_nothing() {
         "the error must not reveal whether the token exists"
     );
     for _ in 2..10 {
-        assert_eq!(code(&bench, &wrong_secret, "n1").await, "denied-token");
+        assert_eq!(code(&env, &wrong_secret, "n1").await, "denied-token");
     }
-    let refused = bench
+    let refused = env
         .enroll(&token, enroll_request(&token, "n1", &key))
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
     // Clients with a certificate are not rate-limited from the same address.
-    let audit = bench.audit().await;
+    let audit = env.audit().await;
     let refusals = audit.iter().filter(|entry| entry.what == "enroll-refused");
     assert_eq!(refusals.count(), 10);
 }
 
 #[tokio::test]
-async fn a_token_serves_its_node_and_its_time_only() {
-    let bench = Bench::new().await;
-    let named = bench.token("n1").await;
-    assert_eq!(code(&bench, &named, "n2").await, "denied-node-name");
-    assert_eq!(code(&bench, &named, "n1").await, "let in");
-    assert_eq!(code(&bench, &named, "n1").await, "denied-token-used");
+async fn a_token_is_bound_to_its_node_name_and_ttl() {
+    let env = TestEnv::new().await;
+    let named = env.token("n1").await;
+    assert_eq!(code(&env, &named, "n2").await, "denied-node-name");
+    assert_eq!(code(&env, &named, "n1").await, "let in");
+    assert_eq!(code(&env, &named, "n1").await, "denied-token-used");
 
-    let mut admin = bench.operator(&bench.admin).await;
+    let mut admin = env.operator(&env.admin).await;
     let request = CreateTokenRequest {
         node: String::new(),
         ttl_seconds: 1,
@@ -102,36 +102,36 @@ async fn a_token_serves_its_node_and_its_time_only() {
     let made = admin.create_token(request).await.unwrap().into_inner();
     let brief = JoinToken::decode(&made.token).unwrap();
     tokio::time::sleep(Duration::from_millis(2_100)).await;
-    assert_eq!(code(&bench, &brief, "n3").await, "denied-token-expired");
+    assert_eq!(code(&env, &brief, "n3").await, "denied-token-expired");
 }
 
 /// In these tests, machines with the same name have the same machine ID.
 #[tokio::test]
-async fn a_copied_machine_does_not_push_the_node_out() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+async fn a_cloned_machine_does_not_replace_a_connected_node() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let session = node.session().await;
-    until(|| async { bench.listed("n1").await.connected }).await;
-    let open = bench.token("").await;
-    assert_eq!(code(&bench, &open, "n1").await, "denied-name-connected");
-    assert_eq!(bench.listed("n1").await.id, node.id);
+    until(|| async { env.listed("n1").await.connected }).await;
+    let open = env.token("").await;
+    assert_eq!(code(&env, &open, "n1").await, "denied-name-connected");
+    assert_eq!(env.listed("n1").await.id, node.id);
     // After a reinstall, the machine can enroll with the same token.
     let goodbye = agent_message::Message::Goodbye(Goodbye::default());
-    session.say(goodbye).await;
-    until(|| async { !bench.listed("n1").await.connected }).await;
-    assert_eq!(code(&bench, &open, "n1").await, "let in");
-    assert_ne!(bench.listed("n1").await.id, node.id);
+    session.send(goodbye).await;
+    until(|| async { !env.listed("n1").await.connected }).await;
+    assert_eq!(code(&env, &open, "n1").await, "let in");
+    assert_ne!(env.listed("n1").await.id, node.id);
 }
 
 #[tokio::test]
-async fn an_altered_pin_ends_before_the_token_is_sent() {
-    let bench = Bench::new().await;
-    let token = bench.token("n1").await;
+async fn a_wrong_pin_fails_before_the_token_is_sent() {
+    let env = TestEnv::new().await;
+    let token = env.token("n1").await;
     let pin = format!("sha256:{}", "0".repeat(64));
     let config = pinned_client_config(&pin).unwrap();
-    assert!(dial(bench.daemon.enroll_address, config).await.is_err());
+    assert!(dial(env.daemon.enroll_address, config).await.is_err());
     // The coordinator saw no attempt, and the token is still valid.
-    assert_eq!(code(&bench, &token, "n1").await, "let in");
-    let audit = bench.audit().await;
+    assert_eq!(code(&env, &token, "n1").await, "let in");
+    let audit = env.audit().await;
     assert!(audit.iter().all(|entry| entry.what != "enroll-refused"));
 }

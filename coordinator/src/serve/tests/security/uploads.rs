@@ -1,24 +1,24 @@
 //! Tests of invalid uploads and of download limits.
 
-use super::super::bench::*;
+use super::super::harness::*;
 use crate::artifacts::tests::{CONTENT, header, header_of};
 use crate::server::problem;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::*;
-use std::time::Duration;
+
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-fn kept(bench: &Bench) -> Vec<String> {
-    let entries = std::fs::read_dir(bench.state().join("artifacts")).unwrap();
+fn kept(env: &TestEnv) -> Vec<String> {
+    let entries = std::fs::read_dir(env.state().join("artifacts")).unwrap();
     entries
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect()
 }
 
 #[tokio::test]
-async fn names_and_digests_lead_nowhere_else() {
-    let bench = Bench::new().await;
+async fn names_and_digests_cannot_traverse_paths() {
+    let env = TestEnv::new().await;
     let names = [
         "../../etc/cron.d/x",
         "/etc/passwd",
@@ -37,7 +37,7 @@ async fn names_and_digests_lead_nowhere_else() {
     for name in names {
         let mut header = header();
         header.name.clone_from(&name);
-        let refused = bench.upload(header, CONTENT).await;
+        let refused = env.upload(header, CONTENT).await;
         assert_eq!(
             problem(&refused.unwrap_err()).code,
             "invalid-artifact",
@@ -53,20 +53,20 @@ async fn names_and_digests_lead_nowhere_else() {
     ] {
         let mut header = header();
         header.digest = digest.to_owned();
-        let refused = bench.upload(header, CONTENT).await;
+        let refused = env.upload(header, CONTENT).await;
         assert_eq!(
             refused.unwrap_err().code(),
             Code::InvalidArgument,
             "{digest:?}"
         );
     }
-    assert!(kept(&bench).is_empty());
-    assert!(!bench.state().join("etcd").exists());
+    assert!(kept(&env).is_empty());
+    assert!(!env.state().join("etcd").exists());
 }
 
 #[tokio::test]
-async fn an_upload_that_is_cut_or_changed_leaves_nothing() {
-    let bench = Bench::new().await;
+async fn a_truncated_or_altered_upload_leaves_no_files() {
+    let env = TestEnv::new().await;
     let other = b"\x7fELF some program!".len() as u64;
     for (header, content) in [
         (header(), &CONTENT[..9]),
@@ -80,7 +80,7 @@ async fn an_upload_that_is_cut_or_changed_leaves_nothing() {
         ),
         (header(), &b"\x7fELF some program and more"[..]),
     ] {
-        let refused = bench.upload(header, content).await.unwrap_err();
+        let refused = env.upload(header, content).await.unwrap_err();
         assert_eq!(problem(&refused).code, "invalid-content");
     }
     // The sender disconnects during the upload.
@@ -93,34 +93,34 @@ async fn an_upload_that_is_cut_or_changed_leaves_nothing() {
         .send(upload_part(Part::Data(CONTENT[..4].to_vec())))
         .await
         .unwrap();
-    let mut admin = bench.operator(&bench.admin).await;
+    let mut admin = env.operator(&env.admin).await;
     let upload = tokio::spawn(async move {
         let parts = tokio_stream::wrappers::ReceiverStream::new(parts);
         admin.add_artifact(parts).await.map(|_| ())
     });
-    until(|| async { !kept(&bench).is_empty() }).await;
+    until(|| async { !kept(&env).is_empty() }).await;
     upload.abort();
     drop(sender);
-    until(|| async { kept(&bench).is_empty() }).await;
-    let mut admin = bench.operator(&bench.admin).await;
+    until(|| async { kept(&env).is_empty() }).await;
+    let mut admin = env.operator(&env.admin).await;
     let listed = admin
         .list_artifacts(ListArtifactsRequest {})
         .await
         .unwrap()
         .into_inner();
     assert!(listed.artifacts.is_empty());
-    bench.upload(header(), CONTENT).await.unwrap();
+    env.upload(header(), CONTENT).await.unwrap();
 }
 
 #[tokio::test]
-async fn one_node_cannot_take_the_downloads_of_all() {
-    let bench = Bench::new().await;
+async fn downloads_are_limited_per_node() {
+    let env = TestEnv::new().await;
     // Larger than the stream window, so that an unread download stalls.
     let content = vec![7; 8 * 1024 * 1024];
     let header = header_of(&content);
-    bench.upload(header.clone(), &content).await.unwrap();
+    env.upload(header.clone(), &content).await.unwrap();
 
-    let (greedy, other) = (bench.node("n1").await, bench.node("n2").await);
+    let (greedy, other) = (env.node("n1").await, env.node("n2").await);
     let request = || FetchArtifactRequest {
         digest: header.digest.clone(),
         offset: 0,

@@ -34,7 +34,7 @@ fn places(inline: &str, beside: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_mistake_is_told_with_its_place() {
+fn every_error_has_its_location() {
     const CONFIG: &str = "cluster file, kubernetes.config";
     let cluster = |more: &str| format!("{KUBEADM}ClusterConfiguration\n{more}\n");
     let init = |more: &str| format!("{KUBEADM}InitConfiguration\n{more}\n");
@@ -73,7 +73,7 @@ fn every_mistake_is_told_with_its_place() {
 }
 
 #[test]
-fn both_sides_make_control_groups_the_same_way() {
+fn kubelet_and_containerd_must_use_the_same_cgroup_driver() {
     let cgroupfs = format!("{KUBELET}cgroupDriver: cgroupfs\n");
     for (inline, containerd, right) in [
         ("", json!({}), true),
@@ -108,7 +108,7 @@ fn accepted(config: &str) -> (Vec<Value>, Vec<String>) {
 }
 
 #[test]
-fn a_mistake_is_refused_with_its_field_and_the_right_form() {
+fn an_error_names_its_field_and_the_correct_form() {
     use Kind::*;
     #[rustfmt::skip]
     let cases = [
@@ -179,7 +179,7 @@ fn fields_of_a_newer_kubernetes_pass() {
 }
 
 #[test]
-fn a_right_document_reaches_the_agents_as_it_was_written() {
+fn a_valid_document_reaches_the_agents_unchanged() {
     let labels = "a=b,node.kubernetes.io/pool=x,topology.kubernetes.io/region=eu,notk8s.io/c=d";
     let arguments = format!(
         "nodeRegistration: {{kubeletExtraArgs: [{{name: node-labels, value: '{labels}'}}, {{name: anonymous-auth, value: 'false'}}]}}"
@@ -191,7 +191,7 @@ fn a_right_document_reaches_the_agents_as_it_was_written() {
 }
 
 #[test]
-fn what_repeats_the_cluster_file_in_another_spelling_is_removed() {
+fn settings_that_repeat_the_cluster_file_are_removed() {
     for socket in [
         "unix:///var/run/containerd/containerd.sock",
         "/var/run/containerd/containerd.sock",

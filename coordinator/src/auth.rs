@@ -1,0 +1,227 @@
+//! Decides who may call the coordinator: its CA, join tokens, nodes, users and revocation.
+//!
+//! Functions that revoke an identity return it. The caller must close its sessions.
+
+mod admission;
+mod enroll;
+mod files;
+mod maintenance;
+mod rate_limit;
+mod records;
+mod renew;
+mod revoke;
+mod tokens;
+mod users;
+
+pub use enroll::{AGENT_VALIDITY, Enrolled};
+pub use files::{Files, server_names};
+pub use rate_limit::source;
+pub use records::{CertificateRecord, NodeRecord, TokenRecord, TokenUse, UserRecord};
+pub use tokens::NewToken;
+
+use crate::clock;
+use crate::store::{Entry, Key, Kind, Store, StoreError};
+use quorate_pki::{
+    Authority as Ca, CertificateInfo as Inspected, Hot, Identity, Issued, Leaf, Name, PkiError,
+    Role, TlsMaterial, Usage, enroll_server_config, inspect_pem, mutual_server_config,
+};
+use quorate_proto::v1::{CertificateInfo, Problem};
+use rate_limit::FailureLimit;
+use revoke::Denied;
+use rustls::ServerConfig;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+
+/// How often a transaction is tried when it conflicts with a concurrent one.
+const MAX_CONFLICTS: usize = 5;
+
+pub struct Auth {
+    ca: Ca,
+    files: Files,
+    names: Vec<Name>,
+    store: Arc<Store>,
+    denied: RwLock<Denied>,
+    failures: Mutex<FailureLimit>,
+    material: Mutex<TlsMaterial>,
+    mutual: Hot<ServerConfig>,
+    enroll: Hot<ServerConfig>,
+}
+
+impl Auth {
+    /// `names` are the SANs of the serving certificate.
+    pub fn open(state: &Path, names: Vec<Name>, store: Arc<Store>) -> Result<Self, Problem> {
+        let files = Files::new(state);
+        let ca = files.load_ca()?;
+        let now = clock::now();
+        let material = files.server_material(&ca, &names, now)?;
+        let denied = Denied::load(&store)?;
+        let list = denied.revocation_list(&ca, now)?;
+        let mutual = mutual_server_config(&material, Some(&list)).map_err(problem)?;
+        let enroll = enroll_server_config(&material).map_err(problem)?;
+        Ok(Auth {
+            ca,
+            files,
+            names,
+            store,
+            denied: RwLock::new(denied),
+            failures: Mutex::default(),
+            material: Mutex::new(material),
+            mutual: Hot::new(mutual),
+            enroll: Hot::new(enroll),
+        })
+    }
+
+    /// The TLS configuration for agents and operators, which requires a client certificate.
+    pub fn mutual_config(&self) -> Arc<ServerConfig> {
+        self.mutual.load()
+    }
+
+    /// The TLS configuration of the enrollment listener.
+    pub fn enroll_config(&self) -> Arc<ServerConfig> {
+        self.enroll.load()
+    }
+
+    pub fn ca_pem(&self) -> &str {
+        self.ca.cert_pem()
+    }
+
+    pub fn pin(&self) -> String {
+        self.ca.spki_pin()
+    }
+
+    /// Creates a proof that any holder of the same CA can verify; see [`Ca::seal`].
+    pub fn seal(&self, purpose: &str, data: &[u8]) -> Vec<u8> {
+        self.ca.seal(purpose, data)
+    }
+
+    pub fn is_sealed(&self, purpose: &str, data: &[u8], seal: &[u8]) -> bool {
+        self.ca.is_sealed(purpose, data, seal)
+    }
+
+    /// The node's record, unless the node is revoked.
+    pub fn node(&self, id: &str) -> Result<Option<NodeRecord>, StoreError> {
+        let node: Option<NodeRecord> = self.store.read(&Key::node(id))?;
+        Ok(node.filter(|node| node.revoked_unix.is_none()))
+    }
+
+    pub fn nodes(&self) -> Result<Vec<NodeRecord>, StoreError> {
+        self.store.all(Kind::Node)
+    }
+
+    pub fn certificates(&self) -> Result<Vec<CertificateRecord>, StoreError> {
+        self.store.all(Kind::Certificate)
+    }
+
+    /// The coordinator's CA certificate and serving certificate.
+    pub fn own_certificates(&self) -> Result<Vec<CertificateInfo>, Problem> {
+        let serving = lock(&self.material).cert_chain_pem.clone();
+        let serving = inspect_pem(&serving).map_err(problem)?;
+        let ca = certificate_info("ca", &self.files.ca_cert(), self.ca.info());
+        let serving = serving.first();
+        let serving =
+            serving.map(|info| certificate_info("server", &self.files.server_cert(), info));
+        Ok(std::iter::once(ca).chain(serving).collect())
+    }
+
+    fn node_by_name(&self, name: &str) -> Result<Option<Entry<NodeRecord>>, StoreError> {
+        let id: Option<String> = self.store.read(&Key::node_name(name))?;
+        match id {
+            Some(id) => self.store.entry(&Key::node(&id)),
+            None => Ok(None),
+        }
+    }
+
+    fn sign(
+        &self,
+        csr_pem: &str,
+        identity: &Identity,
+        common_name: &str,
+        validity: Duration,
+    ) -> Result<(Issued, CertificateRecord), Problem> {
+        let leaf = leaf(identity, common_name, validity);
+        let issued = self
+            .ca
+            .sign_request(csr_pem, &leaf, clock::now())
+            .map_err(problem)?;
+        let record = certificate_record(&issued, identity);
+        Ok((issued, record))
+    }
+}
+
+/// Describes a certificate in the coordinator's state directory.
+fn certificate_info(kind: &str, place: &Path, info: &Inspected) -> CertificateInfo {
+    CertificateInfo {
+        place: place.display().to_string(),
+        kind: kind.to_owned(),
+        subject: info.subject.clone(),
+        issuer: info.issuer.clone(),
+        names: info.names.iter().map(ToString::to_string).collect(),
+        not_before_unix: clock::to_unix(info.not_before),
+        not_after_unix: clock::to_unix(info.not_after),
+        serial: info.serial.clone(),
+        authority: info.is_ca,
+        ..CertificateInfo::default()
+    }
+}
+
+/// A client certificate template. Authorization uses only the role and ID in its URI SAN.
+pub(crate) fn leaf(identity: &Identity, common_name: &str, validity: Duration) -> Leaf {
+    Leaf {
+        // The common name is only informational, so it can be truncated.
+        common_name: common_name.chars().take(64).collect(),
+        organization: Vec::new(),
+        names: Vec::new(),
+        uri: Some(identity.to_uri()),
+        usage: Usage::Client,
+        validity,
+    }
+}
+
+pub(crate) fn certificate_record(issued: &Issued, identity: &Identity) -> CertificateRecord {
+    CertificateRecord {
+        serial: issued.serial.clone(),
+        identity: identity.to_string(),
+        issued_unix: clock::unix(),
+        expires_unix: clock::to_unix(issued.not_after),
+        revoked_unix: None,
+    }
+}
+
+pub(crate) fn agent_identity(id: &str) -> Result<Identity, Problem> {
+    Identity::new(Role::Agent, id).map_err(problem)
+}
+
+/// Reports errors caused by the caller's input as `invalid-request`, and all others as internal.
+pub(crate) fn problem(error: PkiError) -> Problem {
+    let of_caller = matches!(
+        error,
+        PkiError::Request { .. }
+            | PkiError::Leaf { .. }
+            | PkiError::Identity { .. }
+            | PkiError::Name { .. }
+            | PkiError::Time { .. }
+    );
+    let code = match of_caller {
+        true => "invalid-request",
+        false => "authority",
+    };
+    Problem::new(code, error.to_string())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn seconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// The error for a valid certificate whose node is revoked or has no record.
+pub(crate) fn not_enrolled() -> Problem {
+    Problem::new("denied-node", "this node is no longer enrolled")
+        .next("enroll it again with a new token")
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

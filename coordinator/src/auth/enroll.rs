@@ -1,0 +1,232 @@
+//! Enrolls a machine that presents a join token. The transaction that records the certificate also marks the token as used.
+
+use super::admission::{Admission, Holder, decide, denied};
+use super::tokens::{check_node_name, hash};
+use super::{
+    Auth, CertificateRecord, MAX_CONFLICTS, NodeRecord, TokenRecord, TokenUse, agent_identity, lock,
+};
+use crate::clock;
+use crate::sessions::Node;
+use crate::store::{Entry, Key, Transaction};
+use quorate_pki::spki_pin_of_cert_pem;
+use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+use subtle::ConstantTimeEq;
+use ulid::Ulid;
+
+/// Agents renew after about two thirds of this time. The rest, at least a week, is how long the coordinator or the machine can be down
+/// before the machine must be enrolled again by hand. A revoked node is rejected by identity, even if its certificate is valid.
+pub const AGENT_VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
+const MAX_MACHINE_ID: usize = 64;
+
+pub struct Enrolled {
+    pub response: EnrollResponse,
+    /// The node that had this name before. The caller must close its session.
+    pub replaced: Option<Node>,
+}
+
+impl Auth {
+    /// `connected` says whether a node with the requested name is currently connected.
+    pub async fn enroll(
+        &self,
+        peer: IpAddr,
+        request: &EnrollRequest,
+        connected: bool,
+    ) -> Result<Enrolled, Problem> {
+        if !lock(&self.failures).allows(peer, Instant::now()) {
+            return Err(Problem::new(
+                "exhausted-tries",
+                "too many failed enrollments from this address",
+            )
+            .at(peer.to_string())
+            .next("wait a minute, then check the token"));
+        }
+        for _ in 0..MAX_CONFLICTS {
+            match self.try_enroll(request, connected).await {
+                Err(problem) if problem.code == "conflict-changed" => {}
+                Err(problem) => {
+                    self.record_denial(peer, request, &problem).await;
+                    return Err(problem);
+                }
+                Ok(enrolled) => return Ok(enrolled),
+            }
+        }
+        Err(Problem::new(
+            "conflict-changed",
+            "the node or its token keeps being modified concurrently",
+        )
+        .next("try again"))
+    }
+
+    /// Counts and audits a denied attempt. Server-side failures, such as a full disk, are not held against the caller.
+    async fn record_denial(&self, peer: IpAddr, request: &EnrollRequest, problem: &Problem) {
+        if !problem.code.starts_with("denied-") {
+            return;
+        }
+        lock(&self.failures).failed(peer, Instant::now());
+        let short = |text: &str| text.chars().take(64).collect::<String>();
+        let detail = format!(
+            "{} from {peer}: token {:?} for node {:?}",
+            problem.code,
+            short(&request.token_id),
+            short(&request.node_name)
+        );
+        // The spelling of the actor is part of stored audit entries.
+        let audit = Transaction::new().audit("enrolment", "enroll-refused", detail);
+        if let Err(error) = self.store.commit(audit).await {
+            tracing::warn!(%error, "cannot write the audit entry for a denied enrollment");
+        }
+    }
+
+    async fn try_enroll(
+        &self,
+        request: &EnrollRequest,
+        connected: bool,
+    ) -> Result<Enrolled, Problem> {
+        let token = self.matching_token(request)?;
+        let name = requested_name(&token.value, request)?;
+        let holder = self.node_by_name(name)?;
+        let id = Ulid::new().to_string().to_lowercase();
+        let (issued, certificate) = self.sign(
+            &request.csr_pem,
+            &agent_identity(&id)?,
+            name,
+            AGENT_VALIDITY,
+        )?;
+        let key = spki_pin_of_cert_pem(&issued.cert_pem).map_err(super::problem)?;
+        let known = holder.as_ref().map(|one| Holder {
+            machine_id: &one.value.machine_id,
+            connected,
+        });
+        match decide(&token.value, name, request, &key, known, clock::unix()) {
+            Admission::Refuse(problem) => Err(problem),
+            Admission::Repeat(used) => Ok(Enrolled {
+                response: self.response(used),
+                replaced: None,
+            }),
+            Admission::Enroll => {
+                let node = NodeRecord {
+                    id: id.clone(),
+                    name: name.to_owned(),
+                    machine_id: request.machine_id.clone(),
+                    enrolled_unix: clock::unix(),
+                    serial: certificate.serial.clone(),
+                    certificate_expires_unix: certificate.expires_unix,
+                    renewal_day: 0,
+                    renewals: 0,
+                    revoked_unix: None,
+                };
+                let used = TokenUse {
+                    unix: clock::unix(),
+                    key,
+                    node_id: id,
+                    node_name: name.to_owned(),
+                    certificate_pem: issued.cert_pem,
+                };
+                self.record(token, used.clone(), &node, &certificate, holder.as_ref())
+                    .await?;
+                let replaced = holder.map(|old| old.value);
+                if let Some(old) = &replaced {
+                    self.deny_node(&old.id)?;
+                }
+                Ok(Enrolled {
+                    response: self.response(used),
+                    replaced: replaced.map(|old| Node {
+                        id: old.id,
+                        name: old.name,
+                    }),
+                })
+            }
+        }
+    }
+
+    /// Finds the token by ID and secret. A wrong ID and a wrong secret cause the same error and take the same time.
+    fn matching_token(&self, request: &EnrollRequest) -> Result<Entry<TokenRecord>, Problem> {
+        let found = self
+            .store
+            .entry::<TokenRecord>(&Key::token(&request.token_id))?;
+        let given = hash(&request.token_secret);
+        let stored = found
+            .as_ref()
+            .map(|entry| entry.value.secret_sha256.as_str());
+        let nothing = "0".repeat(given.len());
+        let same = given
+            .as_bytes()
+            .ct_eq(stored.unwrap_or(&nothing).as_bytes());
+        found.filter(|_| bool::from(same)).ok_or_else(|| {
+            denied("denied-token", "the token is not known to this coordinator")
+                .because("it was mistyped, or created by another coordinator")
+        })
+    }
+
+    async fn record(
+        &self,
+        token: Entry<TokenRecord>,
+        used: TokenUse,
+        node: &NodeRecord,
+        certificate: &CertificateRecord,
+        holder: Option<&Entry<NodeRecord>>,
+    ) -> Result<(), Problem> {
+        let token_key = Key::token(&token.value.id);
+        let consumed = TokenRecord {
+            used: Some(used),
+            ..token.value
+        };
+        let mut transaction = Transaction::new()
+            .unchanged(token_key.clone(), token.revision)
+            .put(token_key, &consumed)
+            .put(Key::node(&node.id), node)
+            .put(Key::node_name(&node.name), &node.id)
+            .put(Key::certificate(&certificate.serial), certificate)
+            .audit(
+                &format!("agent/{}", node.id),
+                "enroll",
+                format!(
+                    "node {} with token {} of {}",
+                    node.name, consumed.id, consumed.created_by
+                ),
+            );
+        transaction = match holder {
+            None => transaction.absent(Key::node_name(&node.name)),
+            Some(old) => {
+                let key = Key::node(&old.value.id);
+                self.with_node_revoked(transaction.unchanged(key, old.revision), &old.value)?
+            }
+        };
+        self.store.commit(transaction).await?;
+        Ok(())
+    }
+
+    fn response(&self, used: TokenUse) -> EnrollResponse {
+        EnrollResponse {
+            certificate_pem: used.certificate_pem,
+            ca_bundle_pem: self.ca_pem().to_owned(),
+            node_id: used.node_id,
+            node_name: used.node_name,
+        }
+    }
+}
+
+/// Returns the requested node name, or the token's if the request has none.
+fn requested_name<'a>(
+    token: &'a TokenRecord,
+    request: &'a EnrollRequest,
+) -> Result<&'a str, Problem> {
+    let name = match request.node_name.is_empty() {
+        true => &token.node,
+        false => &request.node_name,
+    };
+    check_node_name(name)?;
+    let machine = &request.machine_id;
+    let plain = machine
+        .bytes()
+        .all(|b| b.is_ascii_alphanumeric() || b == b'-');
+    if machine.is_empty() || machine.len() > MAX_MACHINE_ID || !plain {
+        return Err(
+            Problem::new("invalid-machine-id", "the machine ID is invalid")
+                .next("check /etc/machine-id on the node"),
+        );
+    }
+    Ok(name)
+}

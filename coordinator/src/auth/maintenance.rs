@@ -1,0 +1,137 @@
+//! Periodic maintenance: renews the serving certificate and prunes expired records.
+
+use super::admission::REPEAT_WINDOW;
+use super::{Auth, CertificateRecord, NodeRecord, TokenRecord, TokenUse, lock, problem};
+use crate::clock;
+use crate::store::{Key, Kind, Prefix, Transaction};
+use quorate_pki::{enroll_server_config, inspect_pem, is_due};
+use quorate_proto::v1::Problem;
+use std::time::{Duration, Instant, SystemTime};
+use tokio_util::sync::CancellationToken;
+
+/// Much shorter than every lifetime that is checked.
+const INTERVAL: Duration = Duration::from_secs(3600);
+/// Expired certificates stay listed for another day. Verifiers reject them by their expiry date.
+const EXPIRED_KEPT: Duration = Duration::from_secs(24 * 3600);
+/// How long expired tokens and revoked nodes stay listed. All certificates of such a node have expired by then.
+const HISTORY_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
+/// Records per transaction.
+const BATCH_RECORDS: usize = 1_000;
+
+impl Auth {
+    pub async fn maintenance(&self, shutdown: CancellationToken) {
+        let mut ticks = tokio::time::interval(INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut last_run = Instant::now();
+        while shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
+            if let Err(problem) = self.renew_server() {
+                tracing::error!(%problem, "cannot renew the serving certificate");
+            }
+            let passed = last_run.elapsed();
+            last_run += passed;
+            if let Err(problem) = self.prune(clock::unix(), passed).await {
+                tracing::warn!(%problem, "cannot prune expired records");
+            }
+        }
+    }
+
+    fn renew_server(&self) -> Result<(), Problem> {
+        let now = clock::now();
+        let infos = inspect_pem(&lock(&self.material).cert_chain_pem).map_err(problem)?;
+        if infos
+            .first()
+            .is_some_and(|info| !is_due(info.not_before, info.not_after, 0.5, now))
+        {
+            return Ok(());
+        }
+        self.replace_server(now)
+    }
+
+    /// Applies to new connections; open ones are not affected.
+    pub(crate) fn replace_server(&self, now: SystemTime) -> Result<(), Problem> {
+        let renewed = self.files.renew_server(&self.ca, &self.names, now)?;
+        self.enroll
+            .swap(enroll_server_config(&renewed).map_err(problem)?);
+        *lock(&self.material) = renewed;
+        self.swap_mutual()?;
+        tracing::info!("renewed the serving certificate");
+        Ok(())
+    }
+
+    /// Drops the certificate from used tokens once the response can no longer be repeated. Otherwise the certificates of ten thousand nodes
+    /// would stay in memory for a month.
+    async fn trim_used_tokens(
+        &self,
+        tokens: &[(String, TokenRecord)],
+        now: i64,
+    ) -> Result<(), Problem> {
+        let shortened = tokens.iter().filter_map(|(id, token)| {
+            let used = token.used.as_ref()?;
+            let over = now.saturating_sub(used.unix) > super::seconds(REPEAT_WINDOW);
+            let used = TokenUse {
+                certificate_pem: String::new(),
+                ..used.clone()
+            };
+            let shorter = TokenRecord {
+                used: Some(used),
+                ..token.clone()
+            };
+            (over && shorter != *token).then_some((id, shorter))
+        });
+        let shortened: Vec<_> = shortened.collect();
+        for some in shortened.chunks(BATCH_RECORDS) {
+            let transaction = some.iter().fold(Transaction::new(), |all, (id, token)| {
+                all.put(Key::token(id), token)
+            });
+            self.store.commit(transaction).await?;
+        }
+        Ok(())
+    }
+
+    /// A stored clock that advances no faster than the coordinator's uptime. With the wall clock, a start with the time set a year ahead
+    /// would prune revocations, and revoked certificates would be accepted again once the time is corrected.
+    async fn trusted_time(&self, now: i64, passed: Duration) -> Result<i64, Problem> {
+        let key = Key::meta("lived");
+        let known: Option<i64> = self.store.read(&key)?;
+        let before = known.unwrap_or(now);
+        let trusted_time = now.clamp(before, before.saturating_add(super::seconds(passed)));
+        if known != Some(trusted_time) {
+            let transaction = Transaction::new().put(key, &trusted_time);
+            self.store.commit(transaction).await?;
+        }
+        Ok(trusted_time.min(now))
+    }
+
+    /// Deletes records that expired long ago. `passed` is the time since the last run, or since startup.
+    pub(super) async fn prune(&self, now: i64, passed: Duration) -> Result<(), Problem> {
+        let trusted_time = self.trusted_time(now, passed).await?;
+        let past = |at: i64, kept: Duration| trusted_time.saturating_sub(at) > super::seconds(kept);
+        let certificates: Vec<(String, CertificateRecord)> =
+            self.store.scan(&Prefix::all(Kind::Certificate))?;
+        let tokens: Vec<(String, TokenRecord)> = self.store.scan(&Prefix::all(Kind::Token))?;
+        let nodes: Vec<(String, NodeRecord)> = self.store.scan(&Prefix::all(Kind::Node))?;
+        self.trim_used_tokens(&tokens, now).await?;
+        let certificates = certificates
+            .into_iter()
+            .filter(|(_, one)| past(one.expires_unix, EXPIRED_KEPT))
+            .map(|(serial, _)| Key::certificate(&serial));
+        let tokens = tokens
+            .into_iter()
+            .filter(|(_, token)| past(token.expires_unix, HISTORY_KEPT))
+            .map(|(id, _)| Key::token(&id));
+        let nodes = nodes
+            .into_iter()
+            .filter(|(_, node)| node.revoked_unix.is_some_and(|at| past(at, HISTORY_KEPT)))
+            .map(|(id, _)| Key::node(&id));
+        let keys: Vec<Key> = certificates.chain(tokens).chain(nodes).collect();
+        if keys.is_empty() {
+            return Ok(());
+        }
+        for some in keys.chunks(BATCH_RECORDS) {
+            let some = some.iter().cloned();
+            let transaction = some.fold(Transaction::new(), Transaction::delete);
+            self.store.commit(transaction).await?;
+        }
+        self.reload_revocations()
+    }
+}

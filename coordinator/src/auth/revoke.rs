@@ -1,0 +1,175 @@
+//! Revokes identities in the store, in memory (for calls on open connections) and in the TLS configuration (for new connections).
+
+use super::{Auth, CertificateRecord, NodeRecord, UserRecord, lock, problem};
+use crate::clock;
+use crate::sessions::Node;
+use crate::store::{Entry, Key, Kind, Prefix, Store, StoreError, Transaction};
+use quorate_pki::{Authority as Ca, Identity, mutual_server_config};
+use quorate_proto::v1::Problem;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::PoisonError;
+use std::time::{Duration, SystemTime};
+
+/// The CRL's `nextUpdate`. quorate does not enforce it; it is far off for the sake of other readers.
+const CRL_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// The certificates and identities that are rejected although they have not expired.
+#[derive(Debug, Default)]
+pub(super) struct Denied {
+    /// The revocation time by serial number.
+    serials: BTreeMap<String, SystemTime>,
+    /// "agent/<id>" of revoked nodes. This also covers certificates whose records have been deleted.
+    identities: BTreeSet<String>,
+}
+
+impl Denied {
+    pub fn load(store: &Store) -> Result<Self, StoreError> {
+        let certificates: Vec<(String, CertificateRecord)> =
+            store.scan(&Prefix::all(Kind::Certificate))?;
+        let nodes: Vec<(String, NodeRecord)> = store.scan(&Prefix::all(Kind::Node))?;
+        let serials = certificates
+            .into_iter()
+            .filter_map(|(serial, one)| Some((serial, clock::from_unix(one.revoked_unix?))))
+            .collect();
+        let identities = nodes
+            .into_iter()
+            .filter(|(_, node)| node.revoked_unix.is_some())
+            .map(|(id, _)| format!("agent/{id}"))
+            .collect();
+        Ok(Denied {
+            serials,
+            identities,
+        })
+    }
+
+    pub fn revocation_list(&self, ca: &Ca, now: SystemTime) -> Result<String, Problem> {
+        let serials: Vec<_> = self
+            .serials
+            .iter()
+            .map(|(serial, at)| (serial.clone(), *at))
+            .collect();
+        ca.revocation_list(&serials, now, now + CRL_VALIDITY)
+            .map_err(problem)
+    }
+}
+
+impl Auth {
+    /// Checked on every call.
+    pub fn is_denied(&self, identity: &Identity, serial: &str) -> bool {
+        let denied = self.denied.read().unwrap_or_else(PoisonError::into_inner);
+        if denied.serials.is_empty() && denied.identities.is_empty() {
+            return false;
+        }
+        denied.serials.contains_key(serial) || denied.identities.contains(&identity.to_string())
+    }
+
+    /// Revokes a node's identity. The caller must close its session.
+    pub async fn revoke_node(&self, who: &str, name: &str) -> Result<Node, Problem> {
+        let Some(entry) = self.node_by_name(name)? else {
+            return Err(Problem::new("missing-node", "node not found")
+                .at(name.chars().take(80).collect::<String>())
+                .next("quorate nodes"));
+        };
+        let node = entry.value;
+        let transaction = Transaction::new()
+            .unchanged(Key::node(&node.id), entry.revision)
+            .delete(Key::node_name(&node.name))
+            .audit(who, "revoke-node", format!("{} ({})", node.name, node.id));
+        self.store
+            .commit(self.with_node_revoked(transaction, &node)?)
+            .await?;
+        self.deny_node(&node.id)?;
+        Ok(Node {
+            id: node.id,
+            name: node.name,
+        })
+    }
+
+    /// Revokes all certificates of a user.
+    pub async fn revoke_user(&self, who: &str, name: &str) -> Result<(), Problem> {
+        let key = Key::user(name);
+        let Some(entry) = self.store.entry::<UserRecord>(&key)? else {
+            return Err(Problem::new("missing-user", "user not found")
+                .at(name.chars().take(80).collect::<String>())
+                .next("quorate certificates issued"));
+        };
+        if who == format!("{}/{name}", entry.value.role) {
+            return Err(
+                Problem::new("refused-own-user", "you cannot revoke your own user")
+                    .next("ask another admin to do it"),
+            );
+        }
+        let transaction = Transaction::new()
+            .unchanged(key.clone(), entry.revision)
+            .delete(key)
+            .audit(who, "revoke-user", name);
+        let identity = format!("{}/{name}", entry.value.role);
+        self.store
+            .commit(self.with_identity_revoked(transaction, &identity)?)
+            .await?;
+        self.reload_revocations()
+    }
+
+    /// Adds the revocation of this node and its certificates to a transaction.
+    pub(super) fn with_node_revoked(
+        &self,
+        transaction: Transaction,
+        node: &NodeRecord,
+    ) -> Result<Transaction, StoreError> {
+        let revoked = NodeRecord {
+            revoked_unix: Some(clock::unix()),
+            ..node.clone()
+        };
+        let transaction = transaction.put(Key::node(&node.id), &revoked);
+        self.with_identity_revoked(transaction, &format!("agent/{}", node.id))
+    }
+
+    pub(super) fn with_identity_revoked(
+        &self,
+        mut transaction: Transaction,
+        identity: &str,
+    ) -> Result<Transaction, StoreError> {
+        let all: Vec<(String, Entry<CertificateRecord>)> =
+            self.store.scan_entries(&Prefix::all(Kind::Certificate))?;
+        for (serial, entry) in all {
+            if entry.value.identity != identity || entry.value.revoked_unix.is_some() {
+                continue;
+            }
+            let key = Key::certificate(&serial);
+            let revoked = CertificateRecord {
+                revoked_unix: Some(clock::unix()),
+                ..entry.value
+            };
+            transaction = transaction
+                .unchanged(key.clone(), entry.revision)
+                .put(key, &revoked);
+        }
+        Ok(transaction)
+    }
+
+    pub(super) fn deny_node(&self, id: &str) -> Result<(), Problem> {
+        let mut denied = self.denied.write().unwrap_or_else(PoisonError::into_inner);
+        denied.identities.insert(format!("agent/{id}"));
+        drop(denied);
+        self.reload_revocations()
+    }
+
+    /// Reloads the revocations from the store and updates the TLS configuration.
+    pub(super) fn reload_revocations(&self) -> Result<(), Problem> {
+        // Load under the lock, so that a stale read cannot overwrite a concurrent revocation.
+        let mut denied = self.denied.write().unwrap_or_else(PoisonError::into_inner);
+        *denied = Denied::load(&self.store)?;
+        drop(denied);
+        self.swap_mutual()
+    }
+
+    pub(super) fn swap_mutual(&self) -> Result<(), Problem> {
+        // Hold the lock across the swap, so that the newer of two concurrent configurations wins.
+        let material = lock(&self.material);
+        let denied = self.denied.read().unwrap_or_else(PoisonError::into_inner);
+        let list = denied.revocation_list(&self.ca, clock::now())?;
+        let config = mutual_server_config(&material, Some(&list)).map_err(problem)?;
+        self.mutual.swap(config);
+        Ok(())
+    }
+}

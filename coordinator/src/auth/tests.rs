@@ -1,0 +1,91 @@
+mod enrollment;
+mod maintenance;
+mod users;
+
+use super::*;
+use quorate_pki::{KeyRequest, inspect_pem};
+use quorate_proto::token::JoinToken;
+use quorate_proto::v1::CreateUserResponse;
+use quorate_proto::v1::{CreateUserRequest, EnrollRequest};
+use std::net::{IpAddr, Ipv4Addr};
+
+const PEER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+pub(crate) struct TestEnv {
+    _folder: tempfile::TempDir,
+    pub auth: Arc<Auth>,
+    pub store: Arc<Store>,
+}
+
+pub(crate) fn setup() -> TestEnv {
+    let folder = tempfile::tempdir().unwrap();
+    Files::new(folder.path()).create_ca(clock::now()).unwrap();
+    let store = Arc::new(Store::in_memory());
+    let names = server_names(&["localhost".to_owned()], "host").unwrap();
+    let auth = Auth::open(folder.path(), names, Arc::clone(&store)).unwrap();
+    TestEnv {
+        _folder: folder,
+        auth: Arc::new(auth),
+        store,
+    }
+}
+
+impl TestEnv {
+    async fn token(&self, node: &str) -> JoinToken {
+        let made = self
+            .auth
+            .create_token("admin/root", node, None, &addresses("c:7444", "c:7443"))
+            .await
+            .unwrap();
+        JoinToken::decode(&made.text).unwrap()
+    }
+
+    async fn enroll(&self, request: &EnrollRequest) -> Result<Enrolled, String> {
+        self.auth
+            .enroll(PEER, request, false)
+            .await
+            .map_err(|problem| problem.code)
+    }
+
+    /// Enrolls a node with a new token that is valid for any name.
+    async fn node(&self, name: &str, machine: &str, key: &KeyRequest) -> Enrolled {
+        let request = request(&self.token("").await, name, machine, key);
+        self.enroll(&request).await.unwrap()
+    }
+
+    async fn user(&self, name: &str, role: &str) -> Result<CreateUserResponse, Problem> {
+        let request = user(name, role);
+        self.auth.create_user("admin/root", &request).await
+    }
+
+    fn audit(&self, what: &str) -> usize {
+        let all = self.store.audit(usize::MAX).unwrap();
+        all.iter().filter(|(_, line)| line.what == what).count()
+    }
+}
+
+fn addresses(enroll: &str, session: &str) -> [quorate_proto::token::Address; 1] {
+    [quorate_proto::token::Address {
+        enroll: enroll.to_owned(),
+        session: session.to_owned(),
+    }]
+}
+
+fn request(token: &JoinToken, node: &str, machine: &str, key: &KeyRequest) -> EnrollRequest {
+    EnrollRequest {
+        token_id: token.id.clone(),
+        token_secret: token.secret.to_string(),
+        csr_pem: key.csr_pem.clone(),
+        node_name: node.to_owned(),
+        machine_id: machine.to_owned(),
+    }
+}
+
+fn user(name: &str, role: &str) -> CreateUserRequest {
+    CreateUserRequest {
+        name: name.to_owned(),
+        role: role.to_owned(),
+        csr_pem: KeyRequest::generate().unwrap().csr_pem,
+        validity_seconds: 0,
+    }
+}

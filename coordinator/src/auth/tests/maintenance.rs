@@ -1,0 +1,96 @@
+//! Tests of record expiry and renewal limits.
+
+use super::*;
+
+#[tokio::test]
+async fn expired_records_are_pruned() {
+    let env = setup();
+    let key = KeyRequest::generate().unwrap();
+    env.node("n1", "m1", &key).await;
+    env.node("n2", "m2", &key).await;
+    env.auth.revoke_node("admin/root", "n1").await.unwrap();
+    let count = || {
+        let auth = &env.auth;
+        (
+            auth.certificates().unwrap().len(),
+            auth.tokens().unwrap().len(),
+            auth.nodes().unwrap().len(),
+        )
+    };
+    let prune = async |after: Duration| {
+        let now = clock::unix() + seconds(after);
+        env.auth.prune(now, after).await.unwrap();
+    };
+    let day = Duration::from_secs(24 * 3600);
+    let answers = || {
+        let used = env.auth.tokens().unwrap().into_iter();
+        let used = used.map(|token| token.used.unwrap());
+        let mut found: Vec<_> = used
+            .map(|used| (used.node_name, !used.certificate_pem.is_empty()))
+            .collect();
+        found.sort();
+        found
+    };
+    prune(Duration::ZERO).await;
+    assert_eq!(count(), (2, 2, 2));
+    assert_eq!(answers(), [("n1".into(), true), ("n2".into(), true)]);
+    prune(Duration::from_secs(11 * 60)).await;
+    assert_eq!(answers(), [("n1".into(), false), ("n2".into(), false)]);
+    prune(29 * day).await;
+    assert_eq!(count(), (2, 2, 2));
+    prune(32 * day).await;
+    assert_eq!(count(), (0, 0, 1));
+}
+
+/// This includes a restart with a clock that is temporarily more than a year ahead.
+#[tokio::test]
+async fn revocations_survive_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    Files::new(folder.path()).create_ca(clock::now()).unwrap();
+    let store = Arc::new(Store::in_memory());
+    let names = server_names(&["localhost".to_owned()], "host").unwrap();
+    let open = || Auth::open(folder.path(), names.clone(), Arc::clone(&store)).unwrap();
+    let auth = open();
+    let made = auth
+        .create_user("admin/root", &user("eve", "viewer"))
+        .await
+        .unwrap();
+    auth.revoke_user("admin/root", "eve").await.unwrap();
+    let viewer = Identity::new(Role::Viewer, "eve").unwrap();
+    let serial = &inspect_pem(&made.certificate_pem).unwrap()[0].serial;
+    assert!(open().is_denied(&viewer, serial));
+    let year: i64 = 400 * 24 * 3600;
+    // The clock offset and the coordinator's uptime. Expired records are pruned at startup and every hour.
+    for (ahead, ran, denied) in [
+        (0, 0, true),
+        (year, 0, true),
+        (year, 3600, true),
+        (-year, 0, true),
+        (year, year, false),
+    ] {
+        let (now, ran) = (
+            clock::unix() + ahead,
+            Duration::from_secs(ran.unsigned_abs()),
+        );
+        open().prune(now, ran).await.unwrap();
+        assert_eq!(open().is_denied(&viewer, serial), denied, "{ahead} {ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn renewals_are_limited_per_day() {
+    let env = setup();
+    let key = KeyRequest::generate().unwrap();
+    let asked = request(&env.token("n1").await, "n1", "m1", &key);
+    let id = env.enroll(&asked).await.unwrap().response.node_id;
+    let renew = async || env.auth.renew(&id, &key.csr_pem).await;
+    for _ in 0..crate::auth::renew::RENEWALS_PER_DAY {
+        renew().await.unwrap();
+    }
+    assert_eq!(renew().await.unwrap_err().code, "exhausted-renewals");
+    let mut yesterday = env.auth.node(&id).unwrap().unwrap();
+    yesterday.renewal_day -= 1;
+    let written = crate::store::Transaction::new().put(Key::node(&id), &yesterday);
+    env.store.commit(written).await.unwrap();
+    renew().await.unwrap();
+}

@@ -1,0 +1,341 @@
+//! Test harness: a running coordinator, and clients for operators and agents.
+
+use crate::backup::{RestoreReport, Restoring, restore};
+use crate::cli::context::Context;
+use crate::init::initialise;
+use crate::serve::{Config, Daemon};
+use hyper_util::rt::TokioIo;
+use quorate_pki::{KeyRequest, TlsMaterial, client_config, pinned_client_config};
+use quorate_proto::token::JoinToken;
+use quorate_proto::v1::add_artifact_request::Part;
+use quorate_proto::v1::agent_client::AgentClient;
+use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::coordinator_message::Message as ToAgent;
+use quorate_proto::v1::enrollment_client::EnrollmentClient;
+use quorate_proto::v1::operator_client::OperatorClient;
+use quorate_proto::v1::*;
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Status, Streaming};
+
+/// Only a hang reaches this timeout.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct TestEnv {
+    folder: tempfile::TempDir,
+    pub daemon: Daemon,
+    pub admin: TlsMaterial,
+}
+
+impl TestEnv {
+    pub async fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
+        let report = initialise(&state, &etc, &["localhost:7443".to_owned()])
+            .await
+            .unwrap();
+        TestEnv::start(folder, &report.context).await
+    }
+
+    async fn start(folder: tempfile::TempDir, context: &Path) -> Self {
+        let context = std::fs::read_to_string(context).unwrap();
+        let context: Context = serde_saphyr::from_str(&context).unwrap();
+        let daemon = Daemon::start(&config(&folder.path().join("state"))).await;
+        TestEnv {
+            folder,
+            daemon: daemon.unwrap(),
+            admin: context.material(),
+        }
+    }
+
+    pub fn state(&self) -> PathBuf {
+        self.folder.path().join("state")
+    }
+
+    pub async fn restart(self) -> Self {
+        self.daemon.stop().await;
+        let daemon = Daemon::start(&config(&self.folder.path().join("state"))).await;
+        TestEnv {
+            daemon: daemon.unwrap(),
+            ..self
+        }
+    }
+
+    /// Downloads a backup as the command line does.
+    pub async fn backup(&self) -> PathBuf {
+        let mut admin = self.operator(&self.admin).await;
+        let answer = admin.backup(BackupRequest {}).await.unwrap();
+        let mut chunks = answer.into_inner();
+        let mut bytes = Vec::new();
+        while let Some(chunk) = chunks.message().await.unwrap() {
+            bytes.extend(chunk.data);
+        }
+        let file = self.folder.path().join("backup");
+        std::fs::write(&file, bytes).unwrap();
+        file
+    }
+
+    /// Restores a backup as if on another machine.
+    pub async fn restored(backup: &Path) -> (Self, RestoreReport) {
+        let folder = tempfile::tempdir().unwrap();
+        let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
+        let advertise = ["localhost:7443", "127.0.0.1:7443"].map(str::to_owned);
+        let restored = restore(Restoring {
+            file: backup,
+            state_dir: &state,
+            config_dir: &etc,
+            advertise: &advertise,
+            force: false,
+        });
+        let report = restored.await.unwrap();
+        (TestEnv::start(folder, &report.context).await, report)
+    }
+
+    pub async fn operator(&self, who: &TlsMaterial) -> OperatorClient<Channel> {
+        let channel = dial(self.daemon.session_address, client_config(who).unwrap()).await;
+        OperatorClient::new(channel.unwrap())
+    }
+
+    pub async fn user(&self, name: &str, role: &str) -> TlsMaterial {
+        let key = KeyRequest::generate().unwrap();
+        let request = CreateUserRequest {
+            name: name.to_owned(),
+            role: role.to_owned(),
+            csr_pem: key.csr_pem.clone(),
+            validity_seconds: 0,
+        };
+        let mut admin = self.operator(&self.admin).await;
+        let granted = admin.create_user(request).await.unwrap().into_inner();
+        material(key, granted.certificate_pem, granted.ca_bundle_pem)
+    }
+
+    pub async fn token(&self, node: &str) -> JoinToken {
+        let request = CreateTokenRequest {
+            node: node.to_owned(),
+            ttl_seconds: 0,
+        };
+        let mut admin = self.operator(&self.admin).await;
+        let made = admin.create_token(request).await.unwrap().into_inner();
+        JoinToken::decode(&made.token).unwrap()
+    }
+
+    pub async fn enroll(
+        &self,
+        token: &JoinToken,
+        request: EnrollRequest,
+    ) -> Result<EnrollResponse, Status> {
+        let config = pinned_client_config(&token.pin).unwrap();
+        let channel = dial(self.daemon.enroll_address, config).await.unwrap();
+        let answer = EnrollmentClient::new(channel).enroll(request).await;
+        answer.map(tonic::Response::into_inner)
+    }
+
+    /// Enrolls a node.
+    pub async fn node(&self, name: &str) -> TestNode {
+        let token = self.token("").await;
+        let key = KeyRequest::generate().unwrap();
+        let request = enroll_request(&token, name, &key);
+        let granted = self.enroll(&token, request).await.unwrap();
+        TestNode {
+            address: self.daemon.session_address,
+            id: granted.node_id,
+            material: material(key, granted.certificate_pem, granted.ca_bundle_pem),
+        }
+    }
+
+    pub async fn nodes(&self) -> Vec<NodeInfo> {
+        let mut admin = self.operator(&self.admin).await;
+        list_nodes(&mut admin).await.unwrap()
+    }
+
+    pub async fn listed(&self, name: &str) -> NodeInfo {
+        let mut nodes = self.nodes().await.into_iter();
+        nodes.find(|it| it.name == name && !it.revoked).unwrap()
+    }
+
+    /// The audit log, newest first.
+    pub async fn audit(&self) -> Vec<AuditEntry> {
+        let mut admin = self.operator(&self.admin).await;
+        let audit = admin.list_audit(ListAuditRequest { limit: 1000 }).await;
+        audit.unwrap().into_inner().entries
+    }
+
+    pub async fn revoke_node(&self, name: &str) {
+        let mut admin = self.operator(&self.admin).await;
+        let request = RevokeNodeRequest { name: name.into() };
+        admin.revoke_node(request).await.unwrap();
+    }
+
+    /// Whether a new connection with this configuration can list nodes.
+    pub async fn accepts(&self, config: ClientConfig) -> bool {
+        match dial(self.daemon.session_address, config).await {
+            Ok(channel) => list_nodes(&mut OperatorClient::new(channel)).await.is_ok(),
+            Err(_) => false,
+        }
+    }
+
+    pub async fn upload(
+        &self,
+        header: ArtifactRef,
+        content: &[u8],
+    ) -> Result<AddArtifactResponse, Status> {
+        let data = content.chunks(100_000).map(|it| Part::Data(it.to_vec()));
+        let parts = std::iter::once(Part::Header(header)).chain(data);
+        let parts: Vec<_> = parts.map(upload_part).collect();
+        let mut admin = self.operator(&self.admin).await;
+        let answer = admin.add_artifact(tokio_stream::iter(parts)).await;
+        answer.map(tonic::Response::into_inner)
+    }
+}
+
+pub fn upload_part(part: Part) -> AddArtifactRequest {
+    AddArtifactRequest { part: Some(part) }
+}
+
+pub async fn list_nodes(client: &mut OperatorClient<Channel>) -> Result<Vec<NodeInfo>, Status> {
+    let answer = client.list_nodes(ListNodesRequest::default()).await?;
+    Ok(answer.into_inner().nodes)
+}
+
+fn config(state: &Path) -> Config {
+    let text = format!(
+        "advertise: localhost:7443\nlisten: 127.0.0.1:0\nstate_dir: {}\n\
+         enroll_advertise: localhost:7444\nmetrics: 127.0.0.1:0\n",
+        state.display()
+    );
+    Config::parse(&text).unwrap()
+}
+
+fn material(key: KeyRequest, certificate: String, ca: String) -> TlsMaterial {
+    TlsMaterial {
+        cert_chain_pem: certificate,
+        key_pem: key.key_pem,
+        ca_bundle_pem: ca,
+    }
+}
+
+pub fn enroll_request(token: &JoinToken, name: &str, key: &KeyRequest) -> EnrollRequest {
+    EnrollRequest {
+        token_id: token.id.clone(),
+        token_secret: token.secret.to_string(),
+        csr_pem: key.csr_pem.clone(),
+        node_name: name.to_owned(),
+        machine_id: format!("machine-{name}"),
+    }
+}
+
+pub async fn dial(
+    address: SocketAddr,
+    config: ClientConfig,
+) -> Result<Channel, tonic::transport::Error> {
+    let connector = TlsConnector::from(Arc::new(config));
+    let connect = tower::service_fn(move |_| {
+        let connector = connector.clone();
+        async move {
+            let name = ServerName::try_from("localhost").map_err(std::io::Error::other)?;
+            let stream = TcpStream::connect(address).await?;
+            connector.connect(name, stream).await.map(TokioIo::new)
+        }
+    });
+    Endpoint::from_static("http://localhost")
+        .connect_with_connector(connect)
+        .await
+}
+
+pub struct TestNode {
+    pub address: SocketAddr,
+    pub id: String,
+    pub material: TlsMaterial,
+}
+
+pub struct TestSession {
+    sender: mpsc::Sender<AgentMessage>,
+    receiver: Streaming<CoordinatorMessage>,
+}
+
+impl TestNode {
+    pub async fn client(&self) -> Result<AgentClient<Channel>, tonic::transport::Error> {
+        let channel = dial(self.address, client_config(&self.material).unwrap()).await?;
+        Ok(AgentClient::new(channel))
+    }
+
+    /// Renews the certificate over a new connection and switches to it. Returns `None` if that is rejected.
+    pub async fn renew(&mut self) -> Option<()> {
+        let key = KeyRequest::generate().unwrap();
+        let csr_pem = key.csr_pem.clone();
+        let mut client = self.client().await.ok()?;
+        let granted = client.renew(RenewRequest { csr_pem }).await.ok()?;
+        let granted = granted.into_inner();
+        self.material = material(key, granted.certificate_pem, granted.ca_bundle_pem);
+        Some(())
+    }
+
+    pub async fn open(&self, hello_id: &str) -> TestSession {
+        self.send_hello(Hello {
+            node_id: hello_id.to_owned(),
+            agent_version: "1.2.3".to_owned(),
+            ..Hello::default()
+        })
+        .await
+    }
+
+    pub async fn send_hello(&self, hello: Hello) -> TestSession {
+        let (sender, messages) = mpsc::channel(16);
+        sender.send(message(FromAgent::Hello(hello))).await.unwrap();
+        let mut client = self.client().await.unwrap();
+        let receiver = client
+            .session(ReceiverStream::new(messages))
+            .await
+            .unwrap()
+            .into_inner();
+        TestSession { sender, receiver }
+    }
+
+    /// Opens a session and waits for the welcome.
+    pub async fn session(&self) -> TestSession {
+        let mut session = self.open(&self.id).await;
+        assert!(matches!(session.next().await, Some(ToAgent::Welcome(_))));
+        session
+    }
+}
+
+impl TestSession {
+    pub async fn send(&self, what: FromAgent) {
+        self.sender.send(message(what)).await.unwrap();
+    }
+
+    /// Returns `None` when the stream ends or fails.
+    pub async fn next(&mut self) -> Option<ToAgent> {
+        let heard = timeout(TIMEOUT, self.receiver.message())
+            .await
+            .expect("no message arrived in time");
+        heard.ok().flatten().and_then(|message| message.message)
+    }
+}
+
+fn message(what: FromAgent) -> AgentMessage {
+    AgentMessage {
+        message: Some(what),
+    }
+}
+
+/// Polls until the condition holds.
+pub async fn until<F: Future<Output = bool>>(mut so: impl FnMut() -> F) {
+    timeout(TIMEOUT, async {
+        while !so().await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await
+    .expect("the condition did not hold in time");
+}

@@ -1,0 +1,195 @@
+//! Decides whether a report differs from the previous one. Values that always grow (times, write counters, connections) are ignored: no
+//! decision depends on them while idle, and during an operation every report is processed.
+
+use quorate_proto::v1::{ClusterObjects, EndpointView, EtcdView, LoadBalancerView, NodeReport};
+
+/// `other` is the newer report. The destructuring makes the compiler point out new fields.
+pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
+    let NodeReport {
+        sequence: _,
+        unix_ms: _,
+        // Host load changes constantly.
+        host: _,
+        marks,
+        etcd,
+        kube,
+        load_balancer,
+        endpoint,
+        certificates,
+        same_certificates: _,
+        snapshots,
+        isolation,
+    } = one;
+    *marks == other.marks
+        && both(etcd, &other.etcd, same_etcd)
+        && *kube == other.kube
+        && both(load_balancer, &other.load_balancer, same_load_balancer)
+        && both(endpoint, &other.endpoint, same_endpoint)
+        && (other.same_certificates || *certificates == other.certificates)
+        && *snapshots == other.snapshots
+        && *isolation == other.isolation
+}
+
+fn both<T>(one: &Option<T>, other: &Option<T>, same: fn(&T, &T) -> bool) -> bool {
+    match (one, other) {
+        (Some(one), Some(other)) => same(one, other),
+        (None, None) => true,
+        (Some(_), None) | (None, Some(_)) => false,
+    }
+}
+
+/// A control plane writes leases and events constantly.
+fn same_etcd(one: &EtcdView, other: &EtcdView) -> bool {
+    let without_counters = |view: &EtcdView| EtcdView {
+        raft_index: 0,
+        applied_index: 0,
+        revision: 0,
+        db_size: 0,
+        db_size_in_use: 0,
+        ..view.clone()
+    };
+    without_counters(one) == without_counters(other)
+}
+
+fn same_load_balancer(one: &LoadBalancerView, other: &LoadBalancerView) -> bool {
+    let LoadBalancerView {
+        running,
+        problem,
+        backends,
+        digest,
+        // These are only connection counts, which matter only while an endpoint is being dropped.
+        frontends: _,
+    } = one;
+    *running == other.running
+        && *problem == other.problem
+        && *backends == other.backends
+        && *digest == other.digest
+}
+
+fn same_endpoint(one: &EndpointView, other: &EndpointView) -> bool {
+    let EndpointView {
+        carriers,
+        serving,
+        problem,
+        dials,
+        objects,
+        resolved,
+    } = one;
+    *carriers == other.carriers
+        && *serving == other.serving
+        && *problem == other.problem
+        && *dials == other.dials
+        && both(objects, &other.objects, same_objects)
+        && *resolved == other.resolved
+}
+
+/// Compares without cloning, because `proxies` grows with the cluster.
+fn same_objects(one: &ClusterObjects, other: &ClusterObjects) -> bool {
+    let ClusterObjects {
+        kubeadm_endpoint,
+        kubeadm_names,
+        info_endpoint,
+        info_signed,
+        proxy_endpoint,
+        proxies,
+        outside,
+        serving_requests,
+        age_ms: _,
+        join_tokens,
+    } = one;
+    *kubeadm_endpoint == other.kubeadm_endpoint
+        && *kubeadm_names == other.kubeadm_names
+        && *info_endpoint == other.info_endpoint
+        && *info_signed == other.info_signed
+        && *proxy_endpoint == other.proxy_endpoint
+        && *proxies == other.proxies
+        && *outside == other.outside
+        && *serving_requests == other.serving_requests
+        && *join_tokens == other.join_tokens
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::{FrontendState, HostFacts, KubeView, Marks};
+
+    /// The report of a control plane that is also a load balancer.
+    fn report() -> NodeReport {
+        NodeReport {
+            sequence: 1,
+            unix_ms: 5,
+            host: Some(HostFacts::default()),
+            marks: Some(Marks::default()),
+            etcd: Some(EtcdView {
+                running: true,
+                leader: 7,
+                ..EtcdView::default()
+            }),
+            load_balancer: Some(LoadBalancerView {
+                frontends: vec![FrontendState::default()],
+                ..LoadBalancerView::default()
+            }),
+            endpoint: Some(EndpointView {
+                objects: Some(ClusterObjects::default()),
+                ..EndpointView::default()
+            }),
+            ..NodeReport::default()
+        }
+    }
+
+    fn changed(change: impl FnOnce(&mut NodeReport)) -> NodeReport {
+        let mut changed = report();
+        change(&mut changed);
+        changed
+    }
+
+    #[test]
+    fn growing_counters_are_not_a_change() {
+        let later = changed(|it| {
+            (it.sequence, it.unix_ms) = (2, 9);
+            it.host.as_mut().unwrap().uptime_seconds = 7;
+            let etcd = it.etcd.as_mut().unwrap();
+            (etcd.raft_index, etcd.applied_index) = (9, 8);
+            (etcd.revision, etcd.db_size, etcd.db_size_in_use) = (7, 6, 5);
+            it.load_balancer
+                .as_mut()
+                .unwrap()
+                .frontends
+                .first_mut()
+                .unwrap()
+                .total = 4;
+            it.endpoint
+                .as_mut()
+                .unwrap()
+                .objects
+                .as_mut()
+                .unwrap()
+                .age_ms = 15_000;
+        });
+        assert!(is_same(&report(), &later));
+    }
+
+    #[test]
+    fn fields_that_affect_decisions_are_a_change() {
+        let tokens = vec!["abcdef".to_owned()];
+        for other in [
+            changed(|it| it.marks.as_mut().unwrap().install = "x".to_owned()),
+            changed(|it| it.kube = Some(KubeView::default())),
+            changed(|it| it.etcd.as_mut().unwrap().leader = 8),
+            changed(|it| it.etcd = None),
+            changed(|it| it.load_balancer.as_mut().unwrap().running = true),
+            changed(|it| {
+                it.endpoint
+                    .as_mut()
+                    .unwrap()
+                    .objects
+                    .as_mut()
+                    .unwrap()
+                    .join_tokens = tokens
+            }),
+        ] {
+            assert!(!is_same(&report(), &other), "{other:?}");
+            assert!(!is_same(&other, &report()), "{other:?}");
+        }
+    }
+}

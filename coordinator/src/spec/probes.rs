@@ -1,0 +1,46 @@
+//! `loadBalancer.proveWithin`: how often an external load balancer is probed until it must route to the cluster.
+
+use super::FieldError;
+use super::duration::seconds_in;
+use quorate_planner::facts::MAX_PROBES;
+use std::ops::RangeInclusive;
+
+/// The engine's pause between two probes.
+const PAUSE_SECONDS: u32 = 10;
+/// A health check reacts within seconds, but a backend that is slow for a minute stays out for that long.
+const WITHIN: RangeInclusive<u32> = PAUSE_SECONDS..=MAX_PROBES * PAUSE_SECONDS;
+
+/// Returns the number of probes.
+pub fn resolve(within: Option<&str>) -> Result<u32, FieldError> {
+    let Some(text) = within else {
+        return Ok(MAX_PROBES);
+    };
+    let expected = "from 10s to 2m, such as 30s";
+    let within = seconds_in("loadBalancer.proveWithin", text, WITHIN, expected)?;
+    Ok(within / PAUSE_SECONDS)
+}
+
+/// The default for records that were written before this setting existed.
+pub fn default_probes() -> u32 {
+    MAX_PROBES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_duration_determines_the_number_of_probes() {
+        for (text, expected) in [
+            (None, Some(12)),
+            (Some("2m"), Some(12)),
+            (Some("30s"), Some(3)),
+            (Some("10s"), Some(1)),
+            (Some("9s"), None),
+            (Some("3m"), None),
+            (Some("soon"), None),
+        ] {
+            assert_eq!(resolve(text).ok(), expected, "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Resolves the cluster endpoint and validates the load balancer's ports.
+
+use super::{API_PORT, ETCD_CLIENT_PORT, Resolver, STATS_PORT, SpecFrontend, SpecNode};
+use crate::spec::address;
+use crate::spec::file::{self, DistributionField, Mode};
+use crate::spec::syntax::is_reserved;
+use quorate_proto::ports;
+use quorate_proto::v1::{Endpoint, NodeConfig};
+use std::collections::BTreeSet;
+
+impl Resolver<'_> {
+    pub(super) fn endpoint(&mut self, nodes: &[SpecNode]) -> Endpoint {
+        let port = match self.file.distribution {
+            DistributionField::Kubeadm => API_PORT,
+            DistributionField::Etcd => ETCD_CLIENT_PORT,
+        };
+        if let Some(text) = &self.file.endpoint {
+            return address::parse_endpoint(text, port).unwrap_or_else(|error| {
+                self.report("endpoint", error);
+                Endpoint::default()
+            });
+        }
+        let managed = self.file.load_balancer.mode == Mode::Managed;
+        let node = nodes.iter().find(|n| {
+            if managed {
+                n.config.load_balancer
+            } else {
+                n.config.member
+            }
+        });
+        Endpoint {
+            host: node.map(|n| n.config.address.clone()).unwrap_or_default(),
+            port: port.into(),
+        }
+    }
+
+    pub(super) fn check_ports(&mut self, nodes: &[SpecNode], endpoint: &Endpoint) {
+        let mut ports = BTreeSet::from([endpoint.port]);
+        let stats = self.file.load_balancer.stats_port.unwrap_or(STATS_PORT);
+        if self.file.load_balancer.mode == Mode::Managed && !ports.insert(stats.into()) {
+            self.report(
+                "loadBalancer.statsPort",
+                format!("port {stats} is already used by the endpoint"),
+            );
+        }
+        for frontend in &self.file.load_balancer.frontends {
+            self.check_frontend(frontend);
+            if frontend.port == 0 || !ports.insert(frontend.port.into()) {
+                self.report(
+                    "loadBalancer.frontends",
+                    format!(
+                        "port {} of frontend {} is 0 or already in use",
+                        frontend.port, frontend.name
+                    ),
+                );
+            }
+        }
+        let balancers = nodes.iter().map(|node| &node.config);
+        for node in balancers.filter(|node| node.load_balancer) {
+            self.check_balancer_ports(node, endpoint, stats);
+        }
+    }
+
+    /// Finds ports that conflict with the node's other roles, and frontends that would forward to the load balancer itself.
+    fn check_balancer_ports(&mut self, node: &NodeConfig, endpoint: &Endpoint, stats: u16) {
+        const FRONTENDS: &str = "loadBalancer.frontends";
+        let frontends = self.frontends();
+        let own = [
+            ("endpoint", endpoint.port),
+            ("loadBalancer.statsPort", u32::from(stats)),
+        ];
+        let extra = frontends.iter().map(|it| (FRONTENDS, u32::from(it.port)));
+        let listens: Vec<(&str, u32)> = own.into_iter().chain(extra).collect();
+
+        for (port, purpose) in ports::of(self.distribution(), node.member, node.worker) {
+            for (field, _) in listens.iter().filter(|(_, it)| *it == u32::from(port)) {
+                let name = &node.name;
+                self.report(field, format!("port {port} conflicts with another role of load balancer {name}: {purpose}. Choose another port or another machine"));
+            }
+        }
+        for frontend in frontends.iter().filter(|it| it.leads_to(node)) {
+            let port = frontend.backend_port;
+            if listens.iter().any(|(_, it)| *it == u32::from(port)) {
+                let (to, name) = (&frontend.name, &node.name);
+                self.report(FRONTENDS, format!("frontend {to} forwards to port {port} on {name}, where the load balancer itself listens: set backendPort to a free port"));
+            }
+        }
+    }
+
+    /// The agent makes the same checks, but only when the cluster is already partly bootstrapped.
+    fn check_frontend(&mut self, frontend: &file::Frontend) {
+        const FIELD: &str = "loadBalancer.frontends";
+        self.check_name(FIELD, &frontend.name);
+        let name = &frontend.name;
+        let all = self.file.load_balancer.frontends.iter();
+        if all.filter(|twin| twin.name == *name).count() > 1 {
+            self.report(
+                FIELD,
+                format!("the frontend name {name} is used more than once"),
+            );
+        }
+        if is_reserved(name) || !name.bytes().any(|b| b.is_ascii_lowercase()) {
+            self.report(
+                FIELD,
+                format!("{name:?} is not a valid frontend name: it is reserved by quorate or contains no letter"),
+            );
+        }
+        if frontend.backend_port == Some(0) {
+            self.report(FIELD, format!("the backendPort of {name} must not be 0"));
+        }
+    }
+
+    pub(super) fn frontends(&self) -> Vec<SpecFrontend> {
+        self.file
+            .load_balancer
+            .frontends
+            .iter()
+            .map(|f| SpecFrontend {
+                name: f.name.clone(),
+                port: f.port,
+                backend_port: f.backend_port.unwrap_or(f.port),
+                to: f.to,
+            })
+            .collect()
+    }
+}
