@@ -1,12 +1,12 @@
-//! What `quorate init` does to a machine: authority, store, configuration, and access for root. The configuration is
-//! written last, so that an init that was interrupted can be run again, and a finished one cannot.
+//! `quorate init`: creates the CA, the store, the configuration and root's context. The configuration is written last, so an interrupted
+//! init can be run again and a finished one cannot.
 
 mod ownership;
-mod rights;
+mod privileges;
 
-pub(crate) use rights::as_owner;
+pub(crate) use privileges::as_owner;
 
-use crate::authority::{Authority, Files, server_names};
+use crate::auth::{Auth, Files, server_names};
 use crate::cli::context::Context;
 use crate::clock;
 use crate::files::{hostname, make_folder, write_atomic};
@@ -20,26 +20,26 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The daemon's user, made by the package.
+/// Created by the Debian package.
 const DAEMON_USER: &str = "quorate";
 const FIRST_ADMIN: &str = "root";
 const ADMIN_VALIDITY_SECONDS: u32 = 365 * 24 * 3600;
-/// There unless IPv6 is switched off.
+/// Exists unless IPv6 is disabled.
 const IPV6: &str = "/proc/net/if_inet6";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitReport {
     pub config: PathBuf,
-    /// Root's access. Holds a key; 0600.
+    /// Root's context file. It contains a private key and has mode 0600.
     pub context: PathBuf,
     pub state_dir: PathBuf,
-    /// Whose state it is now; None if it stays that of the caller.
+    /// The new owner of the state, or `None` if the caller keeps it.
     pub owner: Option<String>,
-    /// Of the new authority, as tokens carry it.
+    /// The CA pin, as embedded in join tokens.
     pub pin: String,
 }
 
-/// `advertise` are host:port, the preferred one first. Refuses where there is a coordinator already.
+/// `advertise` lists host:port addresses, the preferred one first. Fails if a coordinator already exists.
 pub async fn initialise(
     state_dir: &Path,
     config_dir: &Path,
@@ -50,7 +50,7 @@ pub async fn initialise(
     if config_path.exists() {
         return Err(Problem::new(
             "exists-coordinator",
-            "this machine has a coordinator already",
+            "this machine already has a coordinator",
         )
         .at(config_path.display().to_string())
         .next("quorate status; to start over, stop it and move its state and configuration away"));
@@ -60,7 +60,7 @@ pub async fn initialise(
     let (context, pin) = as_owner(state_dir, make_state(&config)).await?;
     let context_path = config_dir.join("context.yaml");
     write_atomic(&context_path, context.to_file_text().as_bytes(), 0o600)?;
-    let owner = hand_over(state_dir)?;
+    let owner = chown_to_daemon(state_dir)?;
     write_atomic(&config_path, config_text(&config)?.as_bytes(), 0o644)?;
     Ok(InitReport {
         config: config_path,
@@ -80,7 +80,7 @@ async fn make_state(config: &Config) -> Result<(Context, String), Problem> {
     first_admin(config, store, "init").await
 }
 
-/// What `init` writes for these addresses.
+/// The configuration that `init` writes for these addresses.
 pub(crate) fn config_for(state_dir: &Path, advertise: &[String]) -> Result<Config, Problem> {
     let (first, also) = advertise
         .split_first()
@@ -94,12 +94,12 @@ pub(crate) fn config_for(state_dir: &Path, advertise: &[String]) -> Result<Confi
         metrics: Some(METRICS),
         state_dir: state_dir.to_owned(),
     };
-    // Before anything is made: what the daemon would not take at its start.
+    // Fail before anything is created if the daemon would reject the configuration.
     config_text(&config)?;
     Ok(config)
 }
 
-/// Access for root on this machine, and the pin of the authority that gives it. The store is closed then.
+/// Creates root's admin context and closes the store. Also returns the CA pin.
 pub(crate) async fn first_admin(
     config: &Config,
     store: Store,
@@ -107,15 +107,15 @@ pub(crate) async fn first_admin(
 ) -> Result<(Context, String), Problem> {
     let store = Arc::new(store);
     let names = server_names(&config.hosts()?, &hostname())?;
-    let authority = Authority::open(&config.state_dir, names, Arc::clone(&store))?;
-    let key = KeyRequest::generate().map_err(crate::authority::problem)?;
+    let auth = Auth::open(&config.state_dir, names, Arc::clone(&store))?;
+    let key = KeyRequest::generate().map_err(crate::auth::problem)?;
     let request = CreateUserRequest {
         name: FIRST_ADMIN.to_owned(),
         role: "admin".to_owned(),
         csr_pem: key.csr_pem.clone(),
         validity_seconds: ADMIN_VALIDITY_SECONDS,
     };
-    let granted = authority.create_user(who, &request).await?;
+    let granted = auth.create_user(who, &request).await?;
     store.close().await;
     let context = Context {
         name: "local".to_owned(),
@@ -124,13 +124,13 @@ pub(crate) async fn first_admin(
         cert_pem: granted.certificate_pem,
         key_pem: key.key_pem,
     };
-    Ok((context, authority.pin()))
+    Ok((context, auth.pin()))
 }
 
-/// All addresses of the machine, with the advertised port.
+/// The wildcard address with the advertised port.
 fn listen_address(endpoint: &quorate_proto::v1::Endpoint) -> Result<SocketAddr, Problem> {
     let port = u16::try_from(endpoint.port)
-        .map_err(|_| Problem::new("endpoint-malformed", "the port is no port"))?;
+        .map_err(|_| Problem::new("endpoint-malformed", "the port is out of range"))?;
     let any: IpAddr = match Path::new(IPV6).exists() {
         true => Ipv6Addr::UNSPECIFIED.into(),
         false => Ipv4Addr::UNSPECIFIED.into(),
@@ -141,16 +141,16 @@ fn listen_address(endpoint: &quorate_proto::v1::Endpoint) -> Result<SocketAddr, 
 pub(crate) fn config_text(config: &Config) -> Result<String, Problem> {
     let body = serde_saphyr::to_string(config)
         .map_err(|error| Problem::new("internal", format!("cannot write YAML: {error}")))?;
-    // Read back now rather than at the daemon's start.
+    // Validate now rather than when the daemon starts.
     Config::parse(&body)?;
     Ok(format!(
         "# Made by `quorate init`. Restart the coordinator after a change.\n{body}"
     ))
 }
 
-/// Gives the state to the daemon's user. Only root can, and only root needs to. Unit tests keep theirs, whether there is such a user or
-/// not: it does not reach their folders, and all of them share the database's threads, some of which would be left with its rights.
-pub(crate) fn hand_over(state_dir: &Path) -> Result<Option<String>, Problem> {
+/// Makes the daemon's user the owner of the state, if running as root. Unit tests skip this: that user cannot reach their directories, and
+/// they share sled's threads, some of which would keep its privileges.
+pub(crate) fn chown_to_daemon(state_dir: &Path) -> Result<Option<String>, Problem> {
     if cfg!(test) || !geteuid().is_root() {
         return Ok(None);
     }
@@ -160,7 +160,7 @@ pub(crate) fn hand_over(state_dir: &Path) -> Result<Option<String>, Problem> {
     let Some(user) = user else {
         return Ok(None);
     };
-    ownership::give(state_dir, &user)?;
+    ownership::chown_tree(state_dir, &user)?;
     Ok(Some(user.name))
 }
 
@@ -170,7 +170,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[tokio::test]
-    async fn once_and_not_again() {
+    async fn init_runs_only_once() {
         let folder = tempfile::tempdir().unwrap();
         let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
         let report = initialise(&state, &config, &["10.0.0.1:7443".to_owned()])
@@ -182,7 +182,7 @@ mod tests {
             ("10.0.0.1:7443", 7443)
         );
         assert_eq!(read.state_dir, state);
-        // Also on a machine that has the daemon's user.
+        // This holds even on a machine that has the daemon's user.
         assert_eq!(report.owner, None);
         let text = std::fs::read_to_string(&report.config).unwrap();
         assert!(text.contains("\nmetrics: 127.0.0.1:7446\n"), "{text}");
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_interrupted_one_is_completed() {
+    async fn an_interrupted_init_can_be_repeated() {
         let folder = tempfile::tempdir().unwrap();
         let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
         let first = initialise(&state, &config, &["a.example:7443".to_owned()])

@@ -1,4 +1,4 @@
-//! The daemon, put together: store, authority, sessions, engine and the two listeners.
+//! Assembles and runs the daemon: store, auth, sessions, engine and listeners.
 
 mod config;
 mod notify;
@@ -6,16 +6,16 @@ mod notify;
 pub use config::{Config, METRICS};
 
 use crate::artifacts::Artifacts;
-use crate::authority::{Authority, server_names};
+use crate::auth::{Auth, server_names};
 use crate::backup::Place;
 use crate::engine::choices::Choices;
 use crate::engine::{Engine, bridge};
+use crate::epoch::Epoch;
 use crate::files::hostname;
 use crate::metrics;
-use crate::server::{self, AgentsThread, Parts};
+use crate::server::{self, AgentRuntime, Components};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
-use crate::tenure::Tenure;
 use anyhow::Context;
 use quorate_proto::v1::Problem;
 use std::future::Future;
@@ -29,35 +29,33 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Time for calls under way to end when the daemon stops; systemd would wait for 90 s.
-const DRAIN: Duration = Duration::from_secs(10);
+/// The grace period for running calls at shutdown. systemd waits for 90 s.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A coordinator that runs in this process.
 pub struct Daemon {
-    pub parts: Parts,
-    /// Where agents and operators are served.
+    pub parts: Components,
+    /// The address that serves agents and operators.
     pub session_address: SocketAddr,
     pub enroll_address: SocketAddr,
-    /// Where monitoring asks.
     pub metrics_address: Option<SocketAddr>,
-    /// Cancelled when it is to stop, and also when a listener has ended by itself.
+    /// Cancelled to stop the daemon, and when a listener exits unexpectedly.
     shutdown: CancellationToken,
     tasks: TaskTracker,
-    _agents: AgentsThread,
+    _agents: AgentRuntime,
 }
 
 struct Listeners {
     sessions: TcpListener,
-    enrolment: TcpListener,
+    enrollment: TcpListener,
     metrics: Option<TcpListener>,
 }
 
 /// Runs until SIGTERM or SIGINT.
 pub async fn serve(config: Config) -> anyhow::Result<()> {
-    // Keys are in memory: no core dumps, and no other process of this user may look into it.
-    nix::sys::prctl::set_dumpable(false).context("cannot switch core dumps off")?;
+    // Private keys are in memory, so forbid core dumps and ptrace by other processes of this user.
+    nix::sys::prctl::set_dumpable(false).context("cannot disable core dumps")?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let daemon = Daemon::start(&config).await?;
@@ -65,11 +63,11 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
     notify::ready();
     tracing::info!(
         version = VERSION,
-        epoch = daemon.parts.tenure.epoch(),
+        epoch = daemon.parts.epoch.current(),
         sessions = %daemon.session_address,
-        enrolment = %daemon.enroll_address,
+        enrollment = %daemon.enroll_address,
         metrics = daemon.metrics_address.map(|at| at.to_string()),
-        "the coordinator serves"
+        "the coordinator is serving"
     );
     let asked = tokio::select! {
         _ = terminate.recv() => true,
@@ -79,28 +77,28 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
     notify::stopping();
     watchdog.abort();
     daemon.stop().await;
-    anyhow::ensure!(asked, "a listener has ended by itself");
+    anyhow::ensure!(asked, "a listener exited unexpectedly");
     Ok(())
 }
 
 impl Daemon {
     pub async fn start(config: &Config) -> Result<Self, Problem> {
         let state = &config.state_dir;
-        // First, so that agents wait for the store instead of being refused and backing off. That it is locked says more than that the
-        // port is taken, so an error here is told later.
-        let agents = AgentsThread::start();
+        // Listen first, so that agents queue while the store opens instead of being refused and backing off. A bind error is reported
+        // later, because a locked store is the more informative error.
+        let agents = AgentRuntime::start();
         let agents = agents.map_err(|error| Problem::new("runtime-failed", error.to_string()))?;
         let session_listener = {
-            let _there = agents.runtime.enter();
+            let _runtime = agents.runtime.enter();
             listen(config.listen)
         };
         let store = Arc::new(Store::open(&state.join("store"))?);
         let names = server_names(&config.hosts()?, &hostname())?;
-        let authority = Arc::new(Authority::open(state, names, Arc::clone(&store))?);
-        // Before anything can be ordered: an order of this run is never taken for one of an earlier run.
-        let tenure = Tenure::begin(Arc::clone(&store), Arc::clone(&authority)).await?;
-        let tenure = Arc::new(tenure);
-        let epoch = tenure.epoch();
+        let auth = Arc::new(Auth::open(state, names, Arc::clone(&store))?);
+        // Advance the epoch before any order is sent, so that orders of different runs are distinguishable.
+        let epoch = Epoch::begin(Arc::clone(&store), Arc::clone(&auth)).await?;
+        let epoch = Arc::new(epoch);
+
         let (sessions, events) = Sessions::new();
         let sessions = Arc::new(sessions);
         let artifacts = Artifacts::open(state.join("artifacts"), Arc::clone(&store))?;
@@ -113,65 +111,65 @@ impl Daemon {
             Arc::new(bridge::Bridge::new(
                 Arc::clone(&sessions),
                 Arc::clone(&store),
-                Arc::clone(&authority),
+                Arc::clone(&auth),
             )),
             Arc::new(Choices::new(Arc::clone(&artifacts), Arc::clone(&store))),
-            epoch,
+            epoch.current(),
             VERSION,
             events,
         )?;
-        if tenure.newer().is_some() {
+        if epoch.newer().is_some() {
             engine.stop();
         }
-        let parts = Parts {
+        let parts = Components {
             store,
-            authority,
+            auth,
             sessions,
             artifacts,
             engine: Arc::clone(&engine) as _,
-            tenure,
+            epoch,
             transfers: Arc::default(),
             place: Arc::new(Place::of(config)?),
             addresses: config.addresses()?,
         };
         let listeners = Listeners {
             sessions: session_listener,
-            enrolment: enroll_listener,
+            enrollment: enroll_listener,
             metrics,
         };
         Daemon::serve(parts, &engine, listeners, agents)
     }
 
     fn serve(
-        parts: Parts,
+        parts: Components,
         engine: &Arc<Engine>,
         listeners: Listeners,
-        agents: AgentsThread,
+        agents: AgentRuntime,
     ) -> Result<Self, Problem> {
         let Listeners {
             sessions,
-            enrolment,
+            enrollment,
             metrics,
         } = listeners;
         let shutdown = CancellationToken::new();
         let tasks = TaskTracker::new();
         let session_address = local(&sessions)?;
-        let enroll_address = local(&enrolment)?;
+        let enroll_address = local(&enrollment)?;
         let metrics_address = metrics.as_ref().map(local).transpose()?;
         let mutual =
             server::serve_mutual(parts.clone(), sessions, Handle::current(), shutdown.clone());
-        let enroll = server::serve_enrollment(parts.clone(), enrolment, shutdown.clone());
-        tasks.spawn_on(until_end(mutual, shutdown.clone()), &agents.runtime);
-        tasks.spawn(until_end(enroll, shutdown.clone()));
+        let enroll = server::serve_enrollment(parts.clone(), enrollment, shutdown.clone());
+        tasks.spawn_on(stop_on_exit(mutual, shutdown.clone()), &agents.runtime);
+        tasks.spawn(stop_on_exit(enroll, shutdown.clone()));
         if let Some(listener) = metrics {
             tasks.spawn(metrics::serve(parts.clone(), listener, shutdown.clone()));
         }
-        let authority = Arc::clone(&parts.authority);
+        let auth = Arc::clone(&parts.auth);
         let stop = shutdown.clone();
-        tasks.spawn(async move { authority.upkeep(stop).await });
-        let stepping_back = step_back(parts.clone(), Arc::clone(engine));
+        tasks.spawn(async move { auth.maintenance(stop).await });
+        let stepping_down = step_down(parts.clone(), Arc::clone(engine));
         let stop = shutdown.clone();
-        tasks.spawn(async move { stop.run_until_cancelled(stepping_back).await.unwrap_or(()) });
+        tasks.spawn(async move { stop.run_until_cancelled(stepping_down).await.unwrap_or(()) });
         tasks.close();
         Ok(Daemon {
             parts,
@@ -184,23 +182,23 @@ impl Daemon {
         })
     }
 
-    /// Says goodbye to the agents, lets calls end, and closes the store.
+    /// Closes the agents' sessions, waits for running calls, and closes the store.
     pub async fn stop(self) {
-        self.parts.sessions.end_all("the coordinator stops");
+        self.parts.sessions.end_all("the coordinator is stopping");
         self.shutdown.cancel();
-        if timeout(DRAIN, self.tasks.wait()).await.is_err() {
-            tracing::warn!("some calls did not end in time");
+        if timeout(SHUTDOWN_GRACE, self.tasks.wait()).await.is_err() {
+            tracing::warn!("some calls did not finish before shutdown");
         }
         self.parts.store.close().await;
     }
 }
 
-/// Clusters are kept without metrics too: a port that is taken is told, and nothing else stops for it.
+/// Metrics are optional, so a port that is in use only causes a notice.
 fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
     match listen(address) {
         Ok(listener) => Some(listener),
         Err(problem) => {
-            tracing::error!(%problem, "no metrics");
+            tracing::error!(%problem, "cannot serve metrics");
             store.notice(format!(
                 "metrics are not served at {address}: {}. Set another `metrics` in coordinator.yaml and restart the coordinator",
                 problem.what
@@ -210,15 +208,15 @@ fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
     }
 }
 
-/// Once agents obey a newer coordinator, this one decides nothing any more and lets its agents go there.
-async fn step_back(parts: Parts, engine: Arc<Engine>) {
-    parts.tenure.superseded().await;
+/// Once agents follow a newer coordinator, stops the engine and disconnects the remaining agents so that they move too.
+async fn step_down(parts: Components, engine: Arc<Engine>) {
+    parts.epoch.superseded().await;
     engine.stop();
     parts.sessions.end_all(SUPERSEDED);
 }
 
-/// Half a coordinator is none: it ends with either listener, and systemd starts it again.
-async fn until_end(serve: impl Future<Output = ()>, shutdown: CancellationToken) {
+/// Shuts the daemon down when a listener exits, so that systemd restarts it.
+async fn stop_on_exit(serve: impl Future<Output = ()>, shutdown: CancellationToken) {
     let _ends = shutdown.drop_guard();
     serve.await;
 }

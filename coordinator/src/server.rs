@@ -1,39 +1,37 @@
-//! The two listeners and what they serve.
+//! The two TLS listeners and their gRPC services: `agent`, `operator` and `enrollment`.
 //!
-//! - `gate`, `listener`, `connection`: from a TCP connection to one with a verified identity; `http2`: its calls;
-//!   `authorize`: the one table of who may call what; `status`: problems on the wire; `thread`: where agents are served.
-//! - `agent`, `enrollment`, `operator`: the services.
+//! A connection passes through `listener` (TLS handshake), `connection` (identity), `http2` and `authorize` (the table of roles).
 
 mod agent;
+mod agent_runtime;
 pub mod authorize;
 mod connection;
 mod enrollment;
-pub(crate) mod gate;
 mod http2;
+pub(crate) mod limits;
 pub(crate) mod listener;
 pub(crate) mod operator;
 mod status;
-mod thread;
+mod throttle;
 mod transfers;
-mod turns;
 
+pub use agent_runtime::AgentRuntime;
 pub use connection::{Caller, Peer};
 pub use listener::bind;
 pub use status::{problem, to_status};
-pub use thread::AgentsThread;
 
 use crate::artifacts::Artifacts;
-use crate::authority::Authority;
+use crate::auth::Auth;
 use crate::backup::Place;
 use crate::engine::api::EngineApi;
+use crate::epoch::Epoch;
 use crate::sessions::Sessions;
 use crate::store::Store;
-use crate::tenure::Tenure;
 use agent::AgentService;
 use authorize::Authorize;
 use enrollment::EnrollmentService;
-use gate::Limits;
-use http2::Terms;
+use http2::ConnectionSettings;
+use limits::Limits;
 use operator::OperatorService;
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
 use quorate_proto::token::Address;
@@ -50,59 +48,59 @@ use tonic::service::Routes;
 use tower::Layer;
 pub use transfers::Transfers;
 
-/// Connections end after this long, so that no connection outlives by much what its certificate was checked against.
+/// The maximum age of a connection, which bounds how stale its certificate check can be.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(3600);
-const MUTUAL: Terms = Terms {
+const MUTUAL: ConnectionSettings = ConnectionSettings {
     age: MAX_AGE,
     grace: Duration::from_secs(60),
-    // Uploads fill a link with some milliseconds of delay.
+    // Large enough for uploads to saturate a link with a few milliseconds of latency.
     window: 1024 * 1024,
 };
-/// An enrolment is one small call.
-const ENROLLMENT: Terms = Terms {
+/// An enrollment is one small call.
+const ENROLLMENT: ConnectionSettings = ConnectionSettings {
     age: Duration::from_secs(30),
     grace: Duration::from_secs(5),
     window: 64 * 1024,
 };
 
-/// A page is about 1 MiB, but older command lines ask for all at once. Only what we say ourselves is bounded by it.
+/// The limit on responses only. A page is about 1 MiB, but older clients request everything at once.
 const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
 
-/// What the services work with.
+/// The components that the services share.
 #[derive(Clone)]
-pub struct Parts {
+pub struct Components {
     pub store: Arc<Store>,
-    pub authority: Arc<Authority>,
+    pub auth: Arc<Auth>,
     pub sessions: Arc<Sessions>,
     pub artifacts: Arc<Artifacts>,
     pub engine: Arc<dyn EngineApi>,
-    pub tenure: Arc<Tenure>,
-    /// What a backup holds beside the records.
+    pub epoch: Arc<Epoch>,
+    /// The configuration and CA, for backups.
     pub place: Arc<Place>,
     pub transfers: Arc<Transfers>,
-    /// Where agents reach this coordinator, the preferred address first.
+    /// The addresses at which agents reach this coordinator, the preferred one first.
     pub addresses: Vec<Address>,
 }
 
-/// For calls that commit and then act on it: a caller that leaves would end them in between, and an identity that is revoked on disk
-/// would still be let in.
-async fn to_the_end<T: Send + 'static>(
+/// Runs a call to completion even if the client disconnects. A call that commits and then acts must not be cancelled in between, or an
+/// identity that is revoked on disk would still be accepted.
+async fn run_to_completion<T: Send + 'static>(
     call: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> Result<T, Problem> {
     let ended = tokio::spawn(call).await;
     ended.unwrap_or_else(|error| Err(Problem::new("internal", error.to_string())))
 }
 
-/// Serves agents and operators until `shutdown`, then until the calls under way have ended. Operators, whose calls may take
-/// a second of a processor, are served on `operators`.
+/// Serves agents and operators until `shutdown`, then waits for running calls. Operator calls can take a second of CPU time, so they run on
+/// the `operators` runtime.
 pub async fn serve_mutual(
-    parts: Parts,
+    parts: Components,
     listener: TcpListener,
     operators: Handle,
     shutdown: CancellationToken,
 ) {
-    let authority = Arc::clone(&parts.authority);
-    let config = move || authority.mutual_config();
+    let auth = Arc::clone(&parts.auth);
+    let config = move || auth.mutual_config();
     let incoming = listener::accept(
         listener,
         config,
@@ -110,7 +108,7 @@ pub async fn serve_mutual(
         operators,
         shutdown.clone(),
     );
-    let authorize = Authorize::new(Arc::clone(&parts.authority), Arc::clone(&parts.tenure));
+    let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
     let agent = AgentServer::new(AgentService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -121,10 +119,14 @@ pub async fn serve_mutual(
     http2::serve(incoming, authorize.layer(routes), MUTUAL, shutdown).await;
 }
 
-/// Serves machines without a certificate.
-pub async fn serve_enrollment(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
-    let authority = Arc::clone(&parts.authority);
-    let config = move || authority.enroll_config();
+/// Serves machines that have no certificate yet.
+pub async fn serve_enrollment(
+    parts: Components,
+    listener: TcpListener,
+    shutdown: CancellationToken,
+) {
+    let auth = Arc::clone(&parts.auth);
+    let config = move || auth.enroll_config();
     let incoming = listener::accept(
         listener,
         config,
@@ -132,8 +134,8 @@ pub async fn serve_enrollment(parts: Parts, listener: TcpListener, shutdown: Can
         Handle::current(),
         shutdown.clone(),
     );
-    let authorize = Authorize::new(Arc::clone(&parts.authority), Arc::clone(&parts.tenure));
-    let enrollment = EnrollmentServer::new(EnrollmentService::new(parts.authority, parts.sessions))
+    let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
+    let enrollment = EnrollmentServer::new(EnrollmentService::new(parts.auth, parts.sessions))
         .max_decoding_message_size(MAX_ENROLL_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let routes = Routes::new(enrollment).prepare();

@@ -1,28 +1,26 @@
-//! The cluster file: what the operator wants.
+//! The cluster file, which describes the desired state of a cluster.
 //!
-//! - [`file`]: the YAML as written, with unknown fields refused; [`address`]: hosts and ports.
-//! - [`resolve`]: checks it as a whole and fills in defaults; every mistake is reported, not just the first.
-//! - [`snapshots`]: how often etcd is saved; [`dead_nodes`]: what is done about dead nodes; [`storage`]: who is asked before one is taken
-//!   down; [`orphans`]: when something counts as nobody's; [`proof`]: how long a
-//!   foreign load balancer is tried; [`subnets`]: the networks of pods and services.
-//! - [`images`]: what add-ons run; [`addon_subnets`]: the pod subnets in them.
-//! - [`kubeadm`]: the user's kubeadm documents; [`settings`]: what is applied only when a node joins.
-//! - [`compare`]: what a new file may change of the one in force.
+//! [`file`] parses the YAML, [`resolve`] validates it and fills in defaults, and [`compare`] decides which changes `apply` accepts. The
+//! other modules each handle one section or kind of value.
 
 pub mod addon_subnets;
 pub mod address;
 pub mod compare;
 pub mod dead_nodes;
+mod duration;
 pub mod file;
 pub mod images;
 mod kubeadm;
 pub mod orphans;
-pub mod proof;
+pub mod probes;
 pub mod resolve;
 pub mod settings;
 pub mod snapshots;
 pub mod storage;
 mod subnets;
-mod words;
+mod syntax;
 
 pub use resolve::{Spec, SpecNode};
+
+/// The path of an invalid field, and the error message.
+type FieldError = (&'static str, String);

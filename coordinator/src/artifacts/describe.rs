@@ -1,4 +1,4 @@
-//! What a file is, found out on the machine that adds it.
+//! Inspects a file on the machine that uploads it, to build its artifact metadata.
 
 use super::architecture::{self, HEADER};
 use super::images;
@@ -10,17 +10,20 @@ use std::io::Read;
 use std::path::Path;
 use std::process::Command;
 
-/// Bytes that are hashed at a time.
-const BLOCK: usize = 1024 * 1024;
+const BLOCK_BYTES: usize = 1024 * 1024;
 const ELF: [u8; 4] = *b"\x7fELF";
 
-/// Reads the whole file once, for its digest. Blocks.
+/// Blocks while it reads the whole file to compute the digest.
 pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     let name = path
         .file_name()
         .and_then(|name| name.to_str())
         .ok_or_else(|| {
-            Problem::new("invalid-artifact", "the file has no usable name").at(show(path))
+            Problem::new(
+                "invalid-artifact",
+                "the file name is missing or not valid UTF-8",
+            )
+            .at(show(path))
         })?;
     let (digest, size, start) = digest(path)?;
     let base = ArtifactRef {
@@ -34,7 +37,7 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     if ends(&[".deb"]) {
         package(path, base)
     } else if ends(&[".tar", ".tar.gz", ".tgz"]) {
-        let images = images::look(path)?;
+        let images = images::inspect(path)?;
         Ok(ArtifactRef {
             images: images.tags.into_iter().collect(),
             architecture: architecture::of_images(images.architectures),
@@ -51,19 +54,19 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     } else {
         Err(Problem::new(
             "invalid-artifact",
-            "this file is of no kind that nodes can use",
+            "unsupported artifact type",
         )
         .at(show(path))
         .next(
-            "add .deb packages, image archives (.tar, .tar.gz), programs (ELF) or .yaml manifests",
+            "add .deb packages, image archives (.tar, .tar.gz), ELF binaries or .yaml manifests",
         ))
     }
 }
 
-/// A program that tells nothing within so many seconds is of another architecture, or broken.
-const TELL_SECONDS: &str = "10";
+/// A binary that prints no version within this time is broken or built for another architecture.
+const VERSION_TIMEOUT_SECONDS: &str = "10";
 
-/// Kubernetes' programs say their version themselves: nothing else tells the files of two releases apart.
+/// Runs a Kubernetes binary to get its version, because nothing else distinguishes the files of two releases.
 fn program_version(path: &Path, name: &str) -> String {
     let arguments: &[&str] = match name {
         "kubeadm" => &["version", "--output", "short"],
@@ -74,17 +77,18 @@ fn program_version(path: &Path, name: &str) -> String {
     let Ok(path) = path.canonicalize() else {
         return String::new();
     };
-    let said = Command::new("timeout")
-        .arg(TELL_SECONDS)
+    let output = Command::new("timeout")
+        .arg(VERSION_TIMEOUT_SECONDS)
         .arg(path)
         .args(arguments)
         .output();
-    said.ok()
-        .and_then(|said| version_in(&String::from_utf8_lossy(&said.stdout)))
+    output
+        .ok()
+        .and_then(|output| version_in(&String::from_utf8_lossy(&output.stdout)))
         .unwrap_or_default()
 }
 
-/// "v1.33.13", "Kubernetes v1.33.13", or "Client Version: v1.33.13" with more lines.
+/// Parses "v1.33.13", "Kubernetes v1.33.13", or "Client Version: v1.33.13" followed by more lines.
 fn version_in(text: &str) -> Option<String> {
     text.split_whitespace()
         .filter_map(|word| word.strip_prefix('v'))
@@ -99,14 +103,12 @@ fn with_kind(artifact: ArtifactRef, kind: ArtifactKind) -> ArtifactRef {
     }
 }
 
-/// With the size, and the first bytes, which tell a program.
+/// Returns the digest, the size, and the first bytes, which identify an ELF binary.
 fn digest(path: &Path) -> Result<(String, u64, Vec<u8>), Problem> {
-    let fail = |error: std::io::Error| {
-        Problem::new("file", format!("cannot read a file: {error}")).at(show(path))
-    };
+    let fail = |error: std::io::Error| crate::files::problem("read", path, &error);
     let mut file = File::open(path).map_err(fail)?;
     let mut hash = Sha256::new();
-    let mut block = vec![0; BLOCK];
+    let mut block = vec![0; BLOCK_BYTES];
     let mut start = Vec::with_capacity(HEADER);
     let mut size = 0_u64;
     loop {
@@ -129,7 +131,7 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
             .at(show(path))
             .because(cause)
     };
-    // Absolute, so that no file name can pass for an option.
+    // An absolute path cannot be mistaken for an option.
     let absolute = path
         .canonicalize()
         .map_err(|error| fail(error.to_string()))?;
@@ -147,15 +149,15 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
         .output()
         .map_err(|error| fail(format!("cannot start dpkg-deb: {error}")))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(fail(said.trim().to_owned()));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(fail(stderr.trim().to_owned()));
     }
     let fields = control_fields(&String::from_utf8_lossy(&output.stdout));
     let get = |name: &str| fields.get(name).cloned().unwrap_or_default();
     let (name, version) = (get("Package"), get("Version"));
     if name.is_empty() || version.is_empty() {
         return Err(fail(
-            "its control file names no package or version".to_owned(),
+            "its control file has no Package or Version field".to_owned(),
         ));
     }
     let depends: Vec<String> = [get("Pre-Depends"), get("Depends")]
@@ -172,7 +174,7 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
     })
 }
 
-/// "Field: value" lines; a line that starts with a blank goes on with the field before it.
+/// Parses "Field: value" lines. A line that starts with whitespace continues the previous field.
 fn control_fields(text: &str) -> BTreeMap<String, String> {
     let mut fields: BTreeMap<String, String> = BTreeMap::new();
     let mut current = None;
@@ -230,9 +232,9 @@ mod tests {
     }
 
     #[test]
-    fn programs_say_their_machine() {
+    fn the_architecture_is_read_from_the_elf_header() {
         let folder = tempfile::tempdir().unwrap();
-        // A header up to there, of 64 bits and with the lower byte first.
+        // The start of a 64-bit little-endian ELF header.
         let header = |machine: u8| {
             let mut header = b"\x7fELF\x02\x01\x01".to_vec();
             header.resize(16, 0);
@@ -253,8 +255,8 @@ mod tests {
     }
 
     #[test]
-    fn versions_as_programs_say_them() {
-        for (said, version) in [
+    fn versions_are_parsed_from_program_output() {
+        for (output, version) in [
             ("v1.33.13\n", Some("1.33.13")),
             ("Kubernetes v1.33.13\n", Some("1.33.13")),
             (
@@ -263,7 +265,7 @@ mod tests {
             ),
             ("very sorry\n", None),
         ] {
-            assert_eq!(version_in(said).as_deref(), version, "{said}");
+            assert_eq!(version_in(output).as_deref(), version, "{output}");
         }
     }
 
@@ -301,7 +303,7 @@ mod tests {
     proptest::proptest! {
         #![proptest_config(crate::fuzz::config())]
 
-        /// Of packages that somebody else has built. A field is one line, whatever it was made of.
+        /// Control files are third-party input. A parsed field never contains a newline.
         #[test]
         fn fuzz_control_fields(text in crate::fuzz::damaged_text(&[
             "Package: demo\nVersion: 1:2.0-1\nDepends: libc6 (>= 2.34),\n iptables | nftables\nProvides: example\n",

@@ -5,13 +5,17 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 use tokio_stream::StreamExt;
 
-const CONTENT: &[u8] = b"\x7fELF some program";
+pub(crate) const CONTENT: &[u8] = b"\x7fELF some program";
 
-fn header() -> ArtifactRef {
+pub(crate) fn header() -> ArtifactRef {
+    header_of(CONTENT)
+}
+
+pub(crate) fn header_of(content: &[u8]) -> ArtifactRef {
     ArtifactRef {
-        digest: format!("sha256:{}", hex::encode(Sha256::digest(CONTENT))),
+        digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
         name: "etcd".to_owned(),
-        size: CONTENT.len() as u64,
+        size: content.len() as u64,
         kind: ArtifactKind::Binary as i32,
         ..ArtifactRef::default()
     }
@@ -34,7 +38,7 @@ fn files(artifacts: &Artifacts) -> usize {
 }
 
 #[tokio::test]
-async fn comes_back_from_any_offset() {
+async fn an_upload_can_be_read_from_any_offset() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
     let (a, b) = CONTENT.split_at(5);
@@ -66,7 +70,7 @@ async fn comes_back_from_any_offset() {
 }
 
 #[tokio::test]
-async fn other_content_leaves_nothing_behind() {
+async fn mismatched_content_leaves_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
     let wrong: [&[&'static [u8]]; 4] = [
@@ -87,7 +91,7 @@ async fn other_content_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn headers_that_are_refused() {
+async fn invalid_headers_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
     let changes: [fn(&mut ArtifactRef); 9] = [
@@ -146,16 +150,16 @@ async fn an_interrupted_upload_is_cleared_at_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upload_that_stands_still_gives_up_its_slot() {
+async fn a_stalled_upload_releases_its_permit() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
-    let standing = || -> Chunks<'static> {
+    let stalled = || -> Chunks<'static> {
         let first = tokio_stream::iter([Ok(Bytes::from_static(&CONTENT[..4]))]);
         Box::pin(first.chain(tokio_stream::pending()))
     };
-    let upload = || artifacts.receive("a", header(), standing());
+    let upload = || artifacts.receive("a", header(), stalled());
     let fifth = async {
-        // Once the others hold all slots.
+        // Wait until the other uploads hold all permits.
         while files(&artifacts) < 4 {
             tokio::task::yield_now().await;
         }
@@ -178,11 +182,9 @@ async fn an_archive_that_is_added_again_becomes_the_newest() {
     let artifacts = open(folder.path());
     for (content, expected) in [("b", "b"), ("a", "ba"), ("b", "ab")] {
         let header = ArtifactRef {
-            digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
             name: content.to_owned(),
-            size: 1,
             kind: ArtifactKind::Image as i32,
-            ..ArtifactRef::default()
+            ..header_of(content.as_bytes())
         };
         let content = chunks(&[content.as_bytes()]);
         artifacts.receive("me", header, content).await.unwrap();

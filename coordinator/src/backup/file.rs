@@ -1,32 +1,32 @@
-//! The form of a backup:
+//! The backup file format:
 //!
 //! ```text
-//!   quorate backup 1: holds private keys, keep it as safe as those     <- form and warning
-//!   <checksum> {"made_unix_ms":..., "records":..., "place":{...}}       <- header
-//!   <checksum> {"key":..., "revision":..., "value":...}                <- one line for each record
-//!   sha256 <hex of everything before this line>
+//! quorate backup 1: holds private keys, keep it as safe as those     <- format version and warning
+//! <checksum> {"made_unix_ms":..., "records":..., "place":{...}}       <- header
+//! <checksum> {"key":..., "revision":..., "value":...}                <- one line for each record
+//! sha256 <hex of everything before this line>
 //! ```
 
 use super::Place;
 use crate::clock;
-use crate::store::{Copy, Revision, line};
+use crate::store::{Copy, Revision, json_line};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::io::{BufRead, Read, Write};
 
-/// Another form gets another number; this version reads this one.
-const FORM: u32 = 1;
+/// The format version. This release reads no other.
+const FORMAT_VERSION: u32 = 1;
 const MAGIC: &str = "quorate backup ";
 const WARNING: &str = ": holds private keys, keep it as safe as those\n";
 const DIGEST: &str = "sha256 ";
-/// Longest line that is read: a cluster file with all its attachments is below 4 MiB.
+/// A cluster file with all its attachments is smaller than 4 MiB.
 const MAX_LINE: u64 = 64 * 1024 * 1024;
 
 #[derive(Serialize, Deserialize)]
 struct Header {
     made_unix_ms: i64,
-    /// Of the program that made it.
+    /// The version of quorate that wrote the backup.
     version: String,
     host: String,
     revision: Revision,
@@ -38,7 +38,7 @@ struct Header {
 pub struct Backup {
     pub made_unix_ms: i64,
     pub version: String,
-    /// The machine that it was made on.
+    /// The host on which the backup was taken.
     pub host: String,
     pub place: Place,
     pub records: Copy,
@@ -63,9 +63,9 @@ pub fn write(place: Place, copy: &Copy, to: impl Write) -> Result<(), Problem> {
         records: copy.len(),
         place,
     };
-    let header = line::encode(&header)
+    let header = json_line::encode(&header)
         .map_err(|error| Problem::new("backup-unwritable", error.to_string()))?;
-    out.write_all(format!("{MAGIC}{FORM}{WARNING}").as_bytes())
+    out.write_all(format!("{MAGIC}{FORMAT_VERSION}{WARNING}").as_bytes())
         .map_err(fail)?;
     out.write_all(header.as_bytes()).map_err(fail)?;
     for line in copy.lines() {
@@ -78,16 +78,16 @@ pub fn write(place: Place, copy: &Copy, to: impl Write) -> Result<(), Problem> {
         .map_err(fail)
 }
 
-/// Nothing of it is used unless all of it is whole.
+/// Fails unless the whole backup is intact.
 pub fn read(from: impl BufRead) -> Result<Backup, Problem> {
     let mut lines = Lines {
         from,
         hash: Sha256::new(),
         number: 0,
     };
-    check_form(&lines.next()?)?;
+    check_format(&lines.next()?)?;
     let first = lines.next()?;
-    let header: Header = line::decode(&first).ok_or_else(|| lines.damaged())?;
+    let header: Header = json_line::decode(&first).ok_or_else(|| lines.damaged())?;
     let mut records = Copy::at(header.revision);
     for _ in 0..header.records {
         let text = lines.next()?;
@@ -109,22 +109,22 @@ pub fn read(from: impl BufRead) -> Result<Backup, Problem> {
     })
 }
 
-fn check_form(first: &str) -> Result<(), Problem> {
+fn check_format(first: &str) -> Result<(), Problem> {
     let form = first
         .strip_prefix(MAGIC)
         .and_then(|rest| rest.strip_suffix(WARNING))
         .and_then(|form| form.parse::<u32>().ok());
     match form {
-        Some(FORM) => Ok(()),
+        Some(FORMAT_VERSION) => Ok(()),
         Some(other) => Err(Problem::new(
             "backup-version",
-            format!("this backup has form {other}, and this version of quorate reads form {FORM}"),
+            format!("the backup has format version {other}, but this version of quorate reads only version {FORMAT_VERSION}"),
         )
-        .because("it was made by another version")
-        .next("install the version of quorate that has made it, restore, then upgrade")),
+        .because("it was written by another version of quorate")
+        .next("install the version of quorate that wrote it, restore, then upgrade")),
         None => Err(
-            Problem::new("backup-unreadable", "this is no backup of a coordinator")
-                .next("name a file that `quorate backup` has written"),
+            Problem::new("backup-unreadable", "the file is not a coordinator backup")
+                .next("specify a file written by `quorate backup`"),
         ),
     }
 }
@@ -153,7 +153,7 @@ struct Lines<R> {
 }
 
 impl<R: BufRead> Lines<R> {
-    /// Empty at the end; what is no text is as damaged as an empty line.
+    /// Returns an empty string at the end of the file. Invalid UTF-8 counts as corruption.
     fn next(&mut self) -> Result<String, Problem> {
         self.number += 1;
         let mut bytes = Vec::new();
@@ -173,10 +173,10 @@ impl<R: BufRead> Lines<R> {
     fn damaged(&self) -> Problem {
         Problem::new(
             "backup-damaged",
-            format!("the backup is damaged or cut short at line {}", self.number),
+            format!("the backup is corrupt or truncated at line {}", self.number),
         )
-        .because("it was not copied whole, or changed on its way")
-        .next("copy it again and compare `sha256sum` on both machines, or take an older backup; nothing was changed here")
+        .because("it was copied incompletely or modified in transit")
+        .next("copy it again and compare `sha256sum` on both machines, or use an older backup; nothing was changed on this machine")
     }
 }
 
@@ -186,7 +186,7 @@ mod tests {
     use crate::serve::Config;
     use crate::store::{Key, Store, Transaction};
 
-    async fn made() -> Vec<u8> {
+    async fn backup_bytes() -> Vec<u8> {
         let store = Store::in_memory();
         for number in 0..5_u32 {
             let put = Transaction::new().put(Key::node(&format!("n{number}")), &number);
@@ -211,8 +211,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn comes_back_whole_and_says_what_it_holds() {
-        let bytes = made().await;
+    async fn a_backup_round_trips() {
+        let bytes = backup_bytes().await;
         assert!(bytes.starts_with(b"quorate backup 1: holds private keys"));
         let backup = read(bytes.as_slice()).unwrap();
         assert_eq!((backup.records.len(), backup.records.revision().0), (5, 5));
@@ -222,8 +222,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_cut_short_is_refused_wherever_it_ends() {
-        let bytes = made().await;
+    async fn a_truncated_backup_is_rejected() {
+        let bytes = backup_bytes().await;
         for end in 0..bytes.len() {
             assert_ne!(code(&bytes[..end]), "whole", "{end}");
         }
@@ -233,7 +233,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_flipped_bit_is_noticed() {
-        let bytes = made().await;
+        let bytes = backup_bytes().await;
         for at in 0..bytes.len() {
             for bit in 0..8 {
                 let mut wrong = bytes.clone();
@@ -244,8 +244,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_that_are_whole_and_in_the_wrong_place_are_noticed() {
-        let text = String::from_utf8(made().await).unwrap();
+    async fn missing_duplicated_and_reordered_lines_are_detected() {
+        let text = String::from_utf8(backup_bytes().await).unwrap();
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
         let mut gone = lines.clone();
         gone.remove(3);
@@ -259,8 +259,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_form_is_told_from_damage() {
-        let text = String::from_utf8(made().await).unwrap();
+    async fn another_format_version_is_not_reported_as_corruption() {
+        let text = String::from_utf8(backup_bytes().await).unwrap();
         let later = text.replacen("backup 1:", "backup 2:", 1);
         assert_eq!(code(later.as_bytes()), "backup-version");
         assert_eq!(code(b"a: yaml file\n"), "backup-unreadable");

@@ -1,41 +1,40 @@
-//! Makes this machine the coordinator that a backup describes. The configuration is written last, so that a restore that
-//! was interrupted is seen as such and can be run again.
+//! Restores a coordinator from a backup. The configuration is written last, so an interrupted restore is recognizable and can be run again.
 
-use super::{Backup, check, put_authority};
-use crate::authority::TokenRecord;
+use super::{Backup, check};
+use crate::auth::{Files, TokenRecord};
 use crate::cli::context::Context;
 use crate::clock;
 use crate::engine::records::{
     ClusterRecord, IsolationRecord, OperationRecord, OperationState, SlotRecord,
 };
+use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem, write_atomic};
-use crate::init::{as_owner, config_for, config_text, first_admin, hand_over};
+use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admin};
 use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
-use crate::tenure::{machine, restored_key, superseded_key};
 use quorate_planner::facts::ChangeKind;
 use quorate_planner::shutdown::Wanted;
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::path::{Path, PathBuf};
 
 const WHO: &str = "restore";
-/// What of a state folder belongs to one coordinator. Artifacts are the same for all, by their digests.
+/// The subdirectories that belong to one coordinator. Artifacts are content-addressed and can stay.
 const PARTS: [&str; 3] = ["ca", "store", "tls"];
 
 pub struct Restoring<'a> {
     pub file: &'a Path,
     pub state_dir: &'a Path,
     pub config_dir: &'a Path,
-    /// Where it is reached from now on; empty: as before.
+    /// The new addresses to advertise; empty keeps those of the backup.
     pub advertise: &'a [String],
-    /// Move away what is there.
+    /// Move existing state aside.
     pub force: bool,
 }
 
 #[derive(Debug)]
 pub struct RestoreReport {
     pub made_unix_ms: i64,
-    /// The machine that the backup was made on.
+    /// The host on which the backup was taken.
     pub host: String,
     pub config: PathBuf,
     pub context: PathBuf,
@@ -44,31 +43,31 @@ pub struct RestoreReport {
     pub addresses: Vec<String>,
     pub pin: String,
     pub clusters: Vec<String>,
-    /// What was there before, in its new places.
+    /// The new paths of the state that was moved aside.
     pub moved: Vec<PathBuf>,
-    /// Names of artifacts that are to be added again.
+    /// The names of the artifacts that must be added again.
     pub missing: Vec<String>,
-    /// Join tokens that were not used at the time of the backup.
+    /// The number of join tokens that were unused at the time of the backup, and are now revoked.
     pub tokens: usize,
-    /// Operations that were under way then.
+    /// The number of operations that were running at the time of the backup.
     pub operations: usize,
-    /// Clusters that stood still then.
+    /// The clusters that were shut down at the time of the backup.
     pub stopped: Vec<String>,
 }
 
 pub async fn restore(wanted: Restoring<'_>) -> Result<RestoreReport, Problem> {
-    // All that can be wrong with what is given, before anything is touched.
+    // Validate all input before changing anything.
     let backup = check(wanted.file)?;
     let config = config(&wanted, &backup)?;
     let present = present(&wanted)?;
     make_folder(wanted.state_dir, 0o700)?;
     make_folder(wanted.config_dir, 0o755)?;
-    let moved = make_room(wanted.state_dir, present).await?;
+    let moved = move_existing_aside(wanted.state_dir, present).await?;
     let state = put_state(&config, &backup);
-    let (renewed, context, pin) = as_owner(wanted.state_dir, state).await?;
+    let (invalidated, context, pin) = as_owner(wanted.state_dir, state).await?;
     let context_path = wanted.config_dir.join("context.yaml");
     write_atomic(&context_path, context.to_file_text().as_bytes(), 0o600)?;
-    let owner = hand_over(wanted.state_dir)?;
+    let owner = chown_to_daemon(wanted.state_dir)?;
     let config_path = wanted.config_dir.join("coordinator.yaml");
     write_atomic(&config_path, config_text(&config)?.as_bytes(), 0o644)?;
     Ok(RestoreReport {
@@ -80,12 +79,12 @@ pub async fn restore(wanted: Restoring<'_>) -> Result<RestoreReport, Problem> {
         owner,
         addresses: config.advertised().cloned().collect(),
         pin,
-        clusters: renewed.clusters,
+        clusters: invalidated.clusters,
         moved,
-        missing: renewed.missing,
-        tokens: renewed.tokens,
-        operations: renewed.operations,
-        stopped: renewed.stopped,
+        missing: invalidated.missing,
+        tokens: invalidated.tokens,
+        operations: invalidated.operations,
+        stopped: invalidated.stopped,
     })
 }
 
@@ -105,7 +104,7 @@ fn config(wanted: &Restoring<'_>, backup: &Backup) -> Result<Config, Problem> {
     Ok(config)
 }
 
-/// What is here of an earlier coordinator: in the way, unless it may be moved.
+/// Lists the files of an existing coordinator. Fails if there are any and `force` is not set.
 fn present(wanted: &Restoring<'_>) -> Result<Vec<PathBuf>, Problem> {
     let state = PARTS.iter().map(|part| wanted.state_dir.join(part));
     let config = ["coordinator.yaml", "context.yaml"].map(|name| wanted.config_dir.join(name));
@@ -113,71 +112,75 @@ fn present(wanted: &Restoring<'_>) -> Result<Vec<PathBuf>, Problem> {
     match present.first() {
         Some(first) if !wanted.force => Err(Problem::new(
             "exists-coordinator",
-            "this machine has a coordinator's state already; it was left as it is",
+            "this machine already has coordinator state; nothing was changed",
         )
         .at(first.display().to_string())
-        .next("add --force to move it aside (nothing of it is deleted) and put the backup in its place")),
+        .next("add --force to move the existing state aside (nothing is deleted) and restore the backup")),
         Some(_) | None => Ok(present),
     }
 }
 
-/// Moves it aside: nothing is deleted. Returns the new places.
-async fn make_room(state_dir: &Path, present: Vec<PathBuf>) -> Result<Vec<PathBuf>, Problem> {
-    let word = format!("before-restore-{}", clock::unix_ms());
+/// Moves existing state aside and returns the new paths.
+async fn move_existing_aside(
+    state_dir: &Path,
+    present: Vec<PathBuf>,
+) -> Result<Vec<PathBuf>, Problem> {
+    let suffix = format!("before-restore-{}", clock::unix_ms());
     let is_state = |path: &PathBuf| path.parent() == Some(state_dir);
     let (state, config): (Vec<_>, Vec<_>) = present.into_iter().partition(is_state);
     let work = async {
         let store = state_dir.join("store");
         if store.exists() {
-            // Held by a coordinator that runs here: its state must not move under it.
+            // Do not move the state of a running coordinator.
             Store::check_unused(&store).map_err(|error| {
                 Problem::from(error).next("systemctl stop quorate-coordinator, then restore again")
             })?;
         }
-        move_all(&state, state_dir, &word)
+        move_all(&state, state_dir, &suffix)
     };
     let mut moved = as_owner(state_dir, work).await?;
-    moved.extend(move_all(&config, state_dir, &word)?);
+    moved.extend(move_all(&config, state_dir, &suffix)?);
     Ok(moved)
 }
 
-fn move_all(paths: &[PathBuf], state_dir: &Path, word: &str) -> Result<Vec<PathBuf>, Problem> {
+fn move_all(paths: &[PathBuf], state_dir: &Path, suffix: &str) -> Result<Vec<PathBuf>, Problem> {
     let move_one = |path: &PathBuf| {
-        let to = aside(path, state_dir, word)?;
+        let to = aside(path, state_dir, suffix)?;
         std::fs::rename(path, &to).map_err(|error| problem("move", path, &error))?;
         Ok(to)
     };
     paths.iter().map(move_one).collect()
 }
 
-/// Parts of the state go into one folder, files of the configuration stay beside their place.
-fn aside(path: &Path, state_dir: &Path, word: &str) -> Result<PathBuf, Problem> {
+/// State moves into one subdirectory. Configuration files are renamed in place.
+fn aside(path: &Path, state_dir: &Path, suffix: &str) -> Result<PathBuf, Problem> {
     let name = path.file_name().unwrap_or_default();
     if path.parent() == Some(state_dir) {
-        let folder = state_dir.join(word);
+        let folder = state_dir.join(suffix);
         make_folder(&folder, 0o700)?;
         return Ok(folder.join(name));
     }
     let mut name = name.to_owned();
-    name.push(format!(".{word}"));
+    name.push(format!(".{suffix}"));
     Ok(path.with_file_name(name))
 }
 
-/// The backup as this machine's state, with access for root and the authority's pin.
+/// Writes the backup to the state directory. Also returns root's context and the CA pin.
 async fn put_state(
     config: &Config,
     backup: &Backup,
-) -> Result<(Renewed, Context, String), Problem> {
-    put_authority(&config.state_dir, &backup.place)?;
+) -> Result<(Invalidated, Context, String), Problem> {
+    let place = &backup.place;
+    Files::new(&config.state_dir).write_ca(&place.ca_cert_pem, &place.ca_key_pem())?;
     let folder = config.state_dir.join("store");
     Store::create(&folder, &backup.records)?;
     let store = Store::open(&folder)?;
-    let renewed = renew(&store, &config.state_dir, backup).await?;
+    let invalidated = invalidate_stale(&store, &config.state_dir, backup).await?;
     let (context, pin) = first_admin(config, store, WHO).await?;
-    Ok((renewed, context, pin))
+    Ok((invalidated, context, pin))
 }
 
-struct Renewed {
+struct Invalidated {
     clusters: Vec<String>,
     missing: Vec<String>,
     tokens: usize,
@@ -185,8 +188,12 @@ struct Renewed {
     stopped: Vec<String>,
 }
 
-/// What must not go on as if nothing had happened between the backup and now.
-async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renewed, Problem> {
+/// Invalidates the records that may have become stale since the backup.
+async fn invalidate_stale(
+    store: &Store,
+    state_dir: &Path,
+    backup: &Backup,
+) -> Result<Invalidated, Problem> {
     let before: u64 = store.read(&restored_key())?.unwrap_or_default();
     let now = u64::try_from(clock::unix()).unwrap_or_default();
     let restored = now.max(before.saturating_add(1));
@@ -195,8 +202,8 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
         clock::rfc3339(backup.made_unix_ms),
         backup.host
     );
-    let forgotten = forget(store, now.saturating_mul(1_000))?;
-    let mut change = forgotten
+    let discarded = forget(store, now.saturating_mul(1_000))?;
+    let mut change = discarded
         .change
         .put(restored_key(), &restored)
         .delete(superseded_key())
@@ -204,7 +211,7 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
         .audit(WHO, "restore", detail);
     let mut tokens = 0;
     for (id, mut token) in store.scan::<TokenRecord>(&Prefix::all(Kind::Token))? {
-        // It may have been used since.
+        // The token may have been used since the backup.
         if token.state(clock::unix()) == "live" {
             token.revoked_unix = Some(clock::unix());
             tokens += 1;
@@ -213,45 +220,45 @@ async fn renew(store: &Store, state_dir: &Path, backup: &Backup) -> Result<Renew
     }
     let mut missing = Vec::new();
     for (digest, artifact) in store.scan::<ArtifactRef>(&Prefix::all(Kind::Artifact))? {
-        if !is_there(state_dir, &artifact) {
+        if !file_exists(state_dir, &artifact) {
             change = change.delete(Key::artifact(&digest));
             missing.push(artifact.name);
         }
     }
     store.commit(change).await?;
-    Ok(Renewed {
-        clusters: forgotten.clusters,
+    Ok(Invalidated {
+        clusters: discarded.clusters,
         missing,
         tokens,
-        operations: forgotten.operations,
-        stopped: forgotten.stopped,
+        operations: discarded.operations,
+        stopped: discarded.stopped,
     })
 }
 
-/// What was under way in the clusters when the backup was made.
-pub struct Forgotten {
+/// The transaction that discards the work in progress at the time of the backup, and a summary of it.
+pub struct Discarded {
     pub change: Transaction,
     clusters: Vec<String>,
     operations: usize,
     stopped: Vec<String>,
 }
 
-/// Nothing of it goes on, and operations end as failures, so that whoever waits for them asks again.
-pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
-    // Agents may have carried them out long since, and forgotten that.
+/// Discards all work in progress. Running operations are marked as failed, so that waiting clients start them again.
+pub fn forget(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
+    // Agents may have executed these orders long ago and no longer remember them.
     let mut change = Transaction::new().delete_all(Prefix::all(Kind::Order));
     let mut clusters = Vec::new();
     let mut stopped = Vec::new();
     for (_, cluster) in store.scan::<ClusterRecord>(&Prefix::all(Kind::Cluster))? {
-        let word = cluster.shutdown.as_ref().map(|it| it.wanted);
-        if word == Some(Wanted::Stopped) {
+        let desired = cluster.shutdown.as_ref().map(|it| it.wanted);
+        if desired == Some(Wanted::Stopped) {
             stopped.push(cluster.name.clone());
         }
-        let cluster = outranking(cluster);
+        let cluster = reset_cluster(cluster);
         clusters.push(cluster.name.clone());
         change = change.put(Key::cluster(&cluster.name), &cluster);
     }
-    // All others follow the member list.
+    // The other membership locks are reconciled against etcd's member list.
     for (cluster, slot) in store.scan::<SlotRecord>(&Prefix::all(Kind::Slot))? {
         if slot.change.kind == ChangeKind::Recover {
             change = change.delete(Key::slot(&cluster));
@@ -260,13 +267,13 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
     let mut operations = 0;
     for (id, mut operation) in store.scan::<OperationRecord>(&Prefix::all(Kind::Operation))? {
         if operation.finished_ms == 0 {
-            operation.problem = Some(given_up(&operation.cluster));
+            operation.problem = Some(aborted_by_restore(&operation.cluster));
             let ended = operation.ended(OperationState::Failed, now_ms);
             operations += 1;
             change = change.put(Key::operation(&id), &ended);
         }
     }
-    Ok(Forgotten {
+    Ok(Discarded {
         change,
         clusters,
         operations,
@@ -274,17 +281,17 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
     })
 }
 
-/// As it goes on here, whatever another coordinator has made of it since the backup. What operators had said by that day, and what was to
-/// be cleaned up then, is forgotten: said again it would stop a cluster that has been started since, force a quorum that is there, or
-/// reset a machine that votes by now.
-fn outranking(cluster: ClusterRecord) -> ClusterRecord {
+/// Resets a cluster record so that it takes precedence over anything another coordinator has done since the backup. Pending requests and
+/// cleanups are dropped: repeating them could stop a cluster that has since been started, force a new quorum on a healthy cluster, or reset
+/// a machine that is now a voter.
+fn reset_cluster(cluster: ClusterRecord) -> ClusterRecord {
     let unsure = cluster.spec.members().filter(|_| !cluster.formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
         may_hold,
-        // Agents may have seen later revisions of the file than the backup holds, and refuse what is older.
+        // Agents may have seen later revisions of the cluster file, and they reject older ones.
         revision: cluster.revision.saturating_add(GAP),
-        // Nodes may have taken on other terms since.
+        // Nodes may have accepted newer isolation settings since the backup.
         isolation: IsolationRecord {
             generation: cluster.isolation.generation.saturating_add(GAP),
             ..IsolationRecord::default()
@@ -300,16 +307,16 @@ fn outranking(cluster: ClusterRecord) -> ClusterRecord {
     }
 }
 
-fn given_up(cluster: &str) -> Problem {
-    let what = "the coordinator was restored from a backup that was made meanwhile";
+fn aborted_by_restore(cluster: &str) -> Problem {
+    let what = "the coordinator was restored from a backup taken during this operation";
     Problem::new("operation-restored", what)
         .at(cluster)
         .next(format!(
-            "quorate status {cluster}; what is still to be done is asked for again"
+            "quorate status {cluster}; run the command again if it is still needed"
         ))
 }
 
-fn is_there(state_dir: &Path, artifact: &ArtifactRef) -> bool {
+fn file_exists(state_dir: &Path, artifact: &ArtifactRef) -> bool {
     let hex = artifact.digest.trim_start_matches("sha256:");
     let file = std::fs::metadata(state_dir.join("artifacts").join(hex));
     file.is_ok_and(|file| file.len() == artifact.size)

@@ -1,5 +1,5 @@
-//! Gives a folder and all in it to a user who may write there already, and who could put a link to a file of root's in any place of it
-//! at any time. So each file is opened first, and then looked at and given by its descriptor.
+//! Changes the owner of a directory tree to a user who may already write to it. That user could replace any entry with a link to one of
+//! root's files at any time, so each file is opened first, then checked and changed through its descriptor.
 
 use crate::files::problem;
 use nix::dir::Dir;
@@ -15,15 +15,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-pub(super) fn give(folder: &Path, to: &User) -> Result<(), Problem> {
-    // It lies where only root writes, whose links are followed.
-    let opened = File::open(folder).map_err(|error| problem("hand over", folder, &error))?;
-    give_opened(opened, folder, to)
+pub(super) fn chown_tree(folder: &Path, to: &User) -> Result<(), Problem> {
+    // Only root can write to the parent directory, so a link here is safe to follow.
+    let opened =
+        File::open(folder).map_err(|error| problem("change the owner of", folder, &error))?;
+    chown_opened(opened, folder, to)
 }
 
-/// A folder goes after what is in it: until then nobody else can change what was root's.
-fn give_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
-    let fail = |error: io::Error| problem("hand over", path, &error);
+/// Changes a directory after its contents, so that nobody else can modify root's entries in the meantime.
+fn chown_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
+    let fail = |error: io::Error| problem("change the owner of", path, &error);
     let (uid, gid) = (to.uid.as_raw(), to.gid.as_raw());
     let found = opened.metadata().map_err(fail)?;
     if !found.is_dir() {
@@ -40,34 +41,34 @@ fn give_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
         .map_err(|errno| fail(errno.into()))?;
     for name in names {
         if !matches!(name.to_bytes(), b"." | b"..") {
-            give_entry(&folder, &name, path, to)?;
+            chown_entry(&folder, &name, path, to)?;
         }
     }
     fchown(&folder, Some(uid), Some(gid)).map_err(fail)
 }
 
-fn give_entry(folder: &Dir, name: &CStr, path: &Path, to: &User) -> Result<(), Problem> {
+fn chown_entry(folder: &Dir, name: &CStr, path: &Path, to: &User) -> Result<(), Problem> {
     let path = path.join(OsStr::from_bytes(name.to_bytes()));
-    // What is no file must not keep root waiting either.
+    // O_NONBLOCK keeps a FIFO or device from blocking the open.
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     match openat(folder, name, flags, Mode::empty()) {
-        Ok(opened) => give_opened(opened.into(), &path, to),
-        // A symbolic link: what it leads to is not ours.
+        Ok(opened) => chown_opened(opened.into(), &path, to),
+        // Skip symbolic links, whose targets may be outside the tree.
         Err(Errno::ELOOP) => Ok(()),
-        Err(errno) => Err(problem("hand over", &path, &errno.into())),
+        Err(errno) => Err(problem("change the owner of", &path, &errno.into())),
     }
 }
 
 fn linked(path: &Path, to: &User) -> Problem {
     let what = format!(
-        "a file has several names (hard links), so it was not handed over to {}",
+        "a file has several hard links, so its owner was not changed to {}",
         to.name
     );
     Problem::new("file-linked", what)
         .at(path.display().to_string())
-        .because("it may belong elsewhere, and was linked here to get hold of it")
+        .because("it may be an unrelated file that was linked here to gain access to it")
         .next(format!(
-            "find / -xdev -samefile {}; remove the name that is too many, then try again",
+            "find / -xdev -samefile {}; remove the extra link, then try again",
             path.display()
         ))
 }
@@ -80,7 +81,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn what_leads_out_of_the_folder_is_not_given() {
+    fn links_out_of_the_directory_are_not_followed() {
         let nobody = User::from_name("nobody").unwrap().unwrap();
         let place = tempfile::tempdir().unwrap();
         let (state, outside) = (place.path().join("state"), place.path().join("shadow"));
@@ -88,20 +89,20 @@ mod tests {
         create_dir_all(state.join("store")).unwrap();
         write(&outside, "root's").unwrap();
         write(&own, "").unwrap();
-        // As if it had taken a file's place after somebody looked.
+        // Simulate a file that was replaced by a link after it was listed.
         symlink(&outside, state.join("link")).unwrap();
         let folder = Dir::open(&state, OFlag::empty(), Mode::empty()).unwrap();
-        give_entry(&folder, c"link", &state, &nobody).unwrap();
+        chown_entry(&folder, c"link", &state, &nobody).unwrap();
 
         hard_link(&outside, &second).unwrap();
         let folder = Dir::open(&state.join("store"), OFlag::empty(), Mode::empty()).unwrap();
-        let refused = give_entry(&folder, c"second", &state, &nobody).unwrap_err();
+        let refused = chown_entry(&folder, c"second", &state, &nobody).unwrap_err();
         assert_eq!(refused.code, "file-linked");
         remove_file(&second).unwrap();
 
-        // Nobody else can give files away.
+        // Only root can change the owner of a file.
         if geteuid().is_root() {
-            give(&state, &nobody).unwrap();
+            chown_tree(&state, &nobody).unwrap();
             for given in [&state, &own] {
                 assert_eq!(metadata(given).unwrap().uid(), nobody.uid.as_raw());
             }

@@ -1,10 +1,10 @@
-//! What there is to say, from what is in memory. How many series there are follows from the clusters, and not from the nodes.
+//! Collects metrics from in-memory state. The number of series depends on the number of clusters, not of nodes.
 
 use super::process;
 use crate::engine::homes::Homes;
-use crate::meters::METERS;
+use crate::instruments::INSTRUMENTS;
 use crate::serve::VERSION;
-use crate::server::Parts;
+use crate::server::Components;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::info::Info;
@@ -12,18 +12,18 @@ use prometheus_client::registry::Registry;
 use quorate_proto::v1::{CertificateInfo, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A control plane has about twenty certificates, with kubeconfigs of its users some more.
-const CERTIFICATES_A_NODE: usize = 200;
-/// Kinds of certificates are what agents report, and there are about fifteen.
-const KINDS_A_CLUSTER: usize = 50;
-/// Certificates that are named each by itself. With more of them a person looks at `quorate certificates`.
-const UNREADABLE: usize = 200;
-/// Characters of a label's value; paths are shorter.
-const LABEL: usize = 256;
+/// A control plane has about twenty certificates, plus those in user kubeconfigs.
+const CERTIFICATES_PER_NODE: usize = 200;
+/// Agents report the certificate kinds; there are about fifteen.
+const KINDS_PER_CLUSTER: usize = 50;
+/// The limit on series for unreadable certificates. `quorate certificates` lists them all.
+const MAX_UNREADABLE: usize = 200;
+/// The maximum length of a label value. Real paths are shorter.
+const MAX_LABEL_CHARS: usize = 256;
 
 type Labels = Vec<(&'static str, String)>;
 
-pub fn collect(parts: &Parts) -> Result<Registry, Problem> {
+pub fn collect(parts: &Components) -> Result<Registry, Problem> {
     let mut registry = Registry::default();
     let version = [("version", VERSION)];
     registry.register(
@@ -46,7 +46,7 @@ pub fn collect(parts: &Parts) -> Result<Registry, Problem> {
     }
     registry.register(
         "quorate_queue_length",
-        "Changes, events and messages that wait for their turn",
+        "Transactions, events and messages waiting in a queue",
         waiting,
     );
     let watchers = Family::<[(&str, &str); 1], Gauge>::default();
@@ -58,35 +58,35 @@ pub fn collect(parts: &Parts) -> Result<Registry, Problem> {
     }
     registry.register(
         "quorate_watchers",
-        "People and scripts that follow the status or an operation",
+        "Clients that are watching the status or an operation",
         watchers,
     );
-    METERS.register(&mut registry);
+    INSTRUMENTS.register(&mut registry);
     process::register(&mut registry);
     Ok(registry)
 }
 
-fn nodes(parts: &Parts, registry: &mut Registry) -> Result<(), Problem> {
-    let mut nodes = parts.authority.nodes()?;
+fn nodes(parts: &Components, registry: &mut Registry) -> Result<(), Problem> {
+    let mut nodes = parts.auth.nodes()?;
     nodes.retain(|node| node.revoked_unix.is_none());
     let homes = parts.engine.homes();
     let mut certificates = Certificates::new(&homes);
-    for own in parts.authority.own_certificates()? {
-        certificates.end("", &format!("coordinator-{}", own.kind), own.not_after_unix);
+    for own in parts.auth.own_certificates()? {
+        certificates.add_expiry("", &format!("coordinator-{}", own.kind), own.not_after_unix);
     }
     for node in &nodes {
-        // As it was issued: what the node holds it reports itself.
-        certificates.end_of(&node.name, "agent", node.certificate_expires_unix);
+        // This is the issued certificate. The node also reports the one that it holds.
+        certificates.add_node_expiry(&node.name, "agent", node.certificate_expires_unix);
     }
     let (connected, reports) = parts.sessions.reports();
     for (node, report) in &reports {
-        let all = report.certificates.iter().take(CERTIFICATES_A_NODE);
+        let all = report.certificates.iter().take(CERTIFICATES_PER_NODE);
         all.for_each(|one| certificates.reported(node, one));
     }
     for (name, help, count) in [
         (
             "quorate_agents_connected",
-            "Nodes whose agent has a session now",
+            "Nodes whose agent is connected",
             connected,
         ),
         (
@@ -103,10 +103,10 @@ fn nodes(parts: &Parts, registry: &mut Registry) -> Result<(), Problem> {
 
 struct Certificates<'a> {
     homes: &'a Homes,
-    /// Cluster and kind -> the first end.
-    ends: BTreeMap<(String, String), i64>,
+    /// The earliest expiry by cluster and kind.
+    expiries: BTreeMap<(String, String), i64>,
     kinds: BTreeMap<String, usize>,
-    /// Each once, as a scrape with a repeated set of labels is refused as a whole.
+    /// A set, because Prometheus rejects a whole scrape that repeats a label set.
     unreadable: BTreeSet<Labels>,
 }
 
@@ -114,53 +114,53 @@ impl<'a> Certificates<'a> {
     fn new(homes: &'a Homes) -> Self {
         Certificates {
             homes,
-            ends: BTreeMap::new(),
+            expiries: BTreeMap::new(),
             kinds: BTreeMap::new(),
             unreadable: BTreeSet::new(),
         }
     }
 
-    fn home(&self, node: &str) -> &'a str {
+    fn cluster_of(&self, node: &str) -> &'a str {
         self.homes.get(node).map_or("", |home| &home.cluster)
     }
 
     fn reported(&mut self, node: &str, one: &CertificateInfo) {
-        // 0: not known, and never a certificate's end in 1970.
+        // 0 means unknown.
         if one.not_after_unix != 0 {
-            self.end_of(node, &one.kind, one.not_after_unix);
+            self.add_node_expiry(node, &one.kind, one.not_after_unix);
         }
-        if one.problem.is_some() && self.unreadable.len() < UNREADABLE {
+        if one.problem.is_some() && self.unreadable.len() < MAX_UNREADABLE {
             self.unreadable.insert(vec![
-                ("cluster", short(self.home(node))),
-                ("node", short(node)),
-                ("kind", short(&one.kind)),
-                ("place", short(&one.place)),
+                ("cluster", truncate_label(self.cluster_of(node))),
+                ("node", truncate_label(node)),
+                ("kind", truncate_label(&one.kind)),
+                ("place", truncate_label(&one.place)),
             ]);
         }
     }
 
-    fn end_of(&mut self, node: &str, kind: &str, unix: i64) {
-        self.end(self.home(node), kind, unix);
+    fn add_node_expiry(&mut self, node: &str, kind: &str, unix: i64) {
+        self.add_expiry(self.cluster_of(node), kind, unix);
     }
 
-    fn end(&mut self, cluster: &str, kind: &str, unix: i64) {
-        let key = (short(cluster), short(kind));
-        if let Some(first) = self.ends.get_mut(&key) {
+    fn add_expiry(&mut self, cluster: &str, kind: &str, unix: i64) {
+        let key = (truncate_label(cluster), truncate_label(kind));
+        if let Some(first) = self.expiries.get_mut(&key) {
             *first = unix.min(*first);
             return;
         }
         let kinds = self.kinds.entry(key.0.clone()).or_default();
-        if *kinds < KINDS_A_CLUSTER {
+        if *kinds < KINDS_PER_CLUSTER {
             *kinds += 1;
-            self.ends.insert(key, unix);
+            self.expiries.insert(key, unix);
         }
     }
 
     fn register(self, registry: &mut Registry) {
-        let ends = Family::<Labels, Gauge>::default();
-        for ((cluster, kind), unix) in self.ends {
+        let expiries = Family::<Labels, Gauge>::default();
+        for ((cluster, kind), unix) in self.expiries {
             let labels = vec![("cluster", cluster), ("kind", kind)];
-            ends.get_or_create(&labels).set(unix);
+            expiries.get_or_create(&labels).set(unix);
         }
         let unreadable = Family::<Labels, Gauge>::default();
         for labels in &self.unreadable {
@@ -168,19 +168,19 @@ impl<'a> Certificates<'a> {
         }
         registry.register(
             "quorate_certificate_expiry_timestamp_seconds",
-            "When the first certificate of a kind ends, in seconds since 1970",
-            ends,
+            "Earliest expiry of the certificates of a kind, in seconds since 1970",
+            expiries,
         );
         registry.register(
             "quorate_certificate_unreadable",
-            "1 for a certificate that a node could not read or that does not fit its key or authority",
+            "1 for a certificate that a node could not read or that does not match its key or CA",
             unreadable,
         );
     }
 }
 
-fn short(text: &str) -> String {
-    text.chars().take(LABEL).collect()
+fn truncate_label(text: &str) -> String {
+    text.chars().take(MAX_LABEL_CHARS).collect()
 }
 
 fn number(count: usize) -> i64 {

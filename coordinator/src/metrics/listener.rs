@@ -1,8 +1,8 @@
-//! Plain HTTP/1.1 with bounds: few connections, small requests, one answer each, and an end to all of it.
+//! A minimal HTTP/1.1 server: few connections, small requests, one response per connection, and timeouts.
 
 use super::collect::collect;
 use super::health::Health;
-use crate::server::Parts;
+use crate::server::Components;
 use crate::sessions::SUPERSEDED;
 use http::header::{ALLOW, CONTENT_TYPE as TYPE};
 use http::{Method, Request, Response, StatusCode};
@@ -19,30 +19,29 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Some Prometheus servers and a load balancer's probes; more wait in the kernel's queue.
+/// Enough for several Prometheus servers and load balancer probes. Further connections wait in the listen backlog.
 const CONNECTIONS: usize = 16;
-/// For a request's lines: a scrape sends less than 1 KiB. The least that hyper takes.
+/// The smallest buffer that hyper accepts. A scrape request is smaller than 1 KiB.
 const REQUEST_BYTES: usize = 8 * 1024;
 const HEADERS: usize = 32;
-const HEADER_LIMIT: Duration = Duration::from_secs(5);
-/// For one connection as a whole; Prometheus gives up after 10 s.
-const LIMIT: Duration = Duration::from_secs(15);
-/// After an error that lasts, such as too many open files. Connections that end cannot be waited for from here.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The lifetime of a connection. Prometheus gives up after 10 s.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The backoff after a persistent accept error, such as too many open files.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 struct Served {
-    parts: Parts,
+    parts: Components,
     health: Health,
 }
 
-/// Until `shutdown`.
-pub async fn serve(parts: Parts, listener: TcpListener, shutdown: CancellationToken) {
+pub async fn serve(parts: Components, listener: TcpListener, shutdown: CancellationToken) {
     let health = Health::new(Arc::clone(&parts.store), shutdown.clone());
     let served = Arc::new(Served { parts, health });
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        // Never closed, so there is always a permit to come.
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+        // The semaphore is never closed.
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
         let accepted = tokio::select! {
@@ -53,17 +52,17 @@ pub async fn serve(parts: Parts, listener: TcpListener, shutdown: CancellationTo
             Ok((stream, _)) => stream,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection for metrics");
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
         let served = Arc::clone(&served);
         let shutdown = shutdown.clone();
         tokio::spawn(async move {
-            let work = timeout(LIMIT, connection(stream, served));
-            // What went wrong is the other side's to notice.
+            let work = timeout(TIMEOUT, connection(stream, served));
+            // Errors are left for the client to report.
             let _ = shutdown.run_until_cancelled(work).await;
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -75,7 +74,7 @@ async fn connection(stream: TcpStream, served: Arc<Served>) -> Result<(), hyper:
     });
     http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_LIMIT)
+        .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(REQUEST_BYTES)
         .max_headers(HEADERS)
         .keep_alive(false)
@@ -83,10 +82,13 @@ async fn connection(stream: TcpStream, served: Arc<Served>) -> Result<(), hyper:
         .await
 }
 
-/// A request's body is not looked at.
+/// Ignores the request body.
 async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
     if request.method() != Method::GET && request.method() != Method::HEAD {
-        let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
+        let mut refused = plain(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "only GET and HEAD are allowed\n",
+        );
         let allowed = http::HeaderValue::from_static("GET, HEAD");
         refused.headers_mut().insert(ALLOW, allowed);
         return refused;
@@ -99,26 +101,26 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
                 plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{problem}\n"))
             }
         },
-        // Whoever starts it anew when this fails does not do so over a full disk.
+        // Liveness ignores the store, so that a full disk does not cause restarts.
         "/livez" => plain(StatusCode::OK, "ok\n"),
-        "/healthz" if served.parts.tenure.newer().is_some() => {
+        "/healthz" if served.parts.epoch.newer().is_some() => {
             plain(StatusCode::SERVICE_UNAVAILABLE, format!("{SUPERSEDED}\n"))
         }
-        "/healthz" => match served.health.look().await {
+        "/healthz" => match served.health.check().await {
             Ok(()) => plain(StatusCode::OK, "ok\n"),
             Err(why) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
         },
         _ => plain(
             StatusCode::NOT_FOUND,
-            "there are /metrics, /healthz and /livez\n",
+            "the available paths are /metrics, /healthz and /livez\n",
         ),
     }
 }
 
-fn text(parts: &Parts) -> Result<String, Problem> {
+fn text(parts: &Components) -> Result<String, Problem> {
     let mut text = String::new();
     let encoded = encode(&mut text, &collect(parts)?);
-    encoded.map_err(|_| Problem::new("metrics", "the metrics cannot be written down"))?;
+    encoded.map_err(|_| Problem::new("metrics", "cannot encode the metrics"))?;
     Ok(text)
 }
 

@@ -1,4 +1,4 @@
-//! What systemd is told: ready, alive, stopping. Without systemd nothing happens.
+//! systemd notifications: ready, watchdog and stopping. They do nothing without systemd.
 
 use crate::sessions::Sessions;
 use sd_notify::NotifyState;
@@ -6,15 +6,14 @@ use std::sync::Arc;
 use tokio::time::{MissedTickBehavior, interval};
 
 pub fn ready() {
-    tell(&[NotifyState::Ready]);
+    notify(&[NotifyState::Ready]);
 }
 
 pub fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    notify(&[NotifyState::Stopping]);
 }
 
-/// Says that we are alive twice in each period that systemd grants. Looks through the sessions before, so that a
-/// daemon whose tasks wait for each other for ever is restarted.
+/// Pings the systemd watchdog twice per period. It takes the sessions lock first, so that a deadlocked daemon is restarted.
 pub async fn watchdog(sessions: Arc<Sessions>) {
     let Some(period) = sd_notify::watchdog_enabled() else {
         return;
@@ -24,12 +23,12 @@ pub async fn watchdog(sessions: Arc<Sessions>) {
     loop {
         ticks.tick().await;
         sessions.view("");
-        tell(&[NotifyState::Watchdog]);
+        notify(&[NotifyState::Watchdog]);
     }
 }
 
-fn tell(state: &[NotifyState<'_>]) {
+fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        tracing::warn!(%error, "cannot tell systemd");
+        tracing::warn!(%error, "cannot notify systemd");
     }
 }

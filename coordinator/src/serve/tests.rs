@@ -1,7 +1,7 @@
-//! A whole coordinator on the loopback, with real TLS.
+//! Tests of a whole coordinator on the loopback interface, with real TLS.
 
 mod access;
-mod bench;
+mod harness;
 mod logs;
 mod metrics;
 mod nodes;

@@ -1,11 +1,11 @@
-//! Who may call what: one table, asked before any service sees a request. A method that is not in it is refused.
+//! The table of which roles may call which methods. It is checked before any service sees a request, and unlisted methods are denied.
 
 use super::connection::{Caller, Peer};
 use super::status::to_status;
-use crate::authority::Authority;
+use crate::auth::Auth;
 use crate::clock;
-use crate::meters;
-use crate::tenure::Tenure;
+use crate::epoch::Epoch;
+use crate::instruments;
 use quorate_pki::Role;
 use quorate_proto::v1::Problem;
 use std::pin::Pin;
@@ -16,9 +16,8 @@ use tower::{Layer, Service};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// Without a certificate.
+    /// No certificate is required.
     Anybody,
-    /// Only nodes.
     Agents,
     /// Viewers and above.
     Readers,
@@ -27,8 +26,8 @@ pub enum Allowed {
     Admins,
 }
 
-/// What a superseded coordinator still does, besides what readers may ask: its state is worth having, and its nodes' packages.
-const WITHOUT_TENURE: [&str; 4] = [
+/// The methods that a superseded coordinator still serves besides the read-only ones, so that its state and artifacts stay available.
+const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
     "/quorate.v1.Agent/Session",
     "/quorate.v1.Agent/FetchArtifact",
     "/quorate.v1.Operator/ListAudit",
@@ -88,16 +87,16 @@ pub const METHODS: [(&str, Allowed); 49] = [
     ("/quorate.v1.Operator/CreateUser", Allowed::Admins),
     ("/quorate.v1.Operator/RevokeUser", Allowed::Admins),
     ("/quorate.v1.Operator/ListAudit", Allowed::Admins),
-    // It holds every secret of a cluster.
+    // A snapshot contains every secret of the cluster.
     ("/quorate.v1.Operator/ExportSnapshot", Allowed::Admins),
-    // It holds the authority's key.
+    // A backup contains the CA's private key.
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
-    // It gives up what other members may hold.
+    // Recovery discards data that other members may hold.
     ("/quorate.v1.Operator/Recover", Allowed::Admins),
 ];
 
 impl Allowed {
-    /// None: no certificate.
+    /// `role` is `None` for a caller without a certificate.
     pub fn admits(self, role: Option<Role>) -> bool {
         match self {
             Allowed::Anybody => true,
@@ -109,9 +108,9 @@ impl Allowed {
     }
 }
 
-/// Whether a superseded coordinator refuses it.
-pub fn needs_tenure(path: &str, allowed: Allowed) -> bool {
-    allowed != Allowed::Readers && !WITHOUT_TENURE.contains(&path)
+/// Whether a superseded coordinator rejects the method.
+pub fn needs_current_epoch(path: &str, allowed: Allowed) -> bool {
+    allowed != Allowed::Readers && !ALLOWED_WHEN_SUPERSEDED.contains(&path)
 }
 
 pub fn rule(path: &str) -> Option<Allowed> {
@@ -121,12 +120,12 @@ pub fn rule(path: &str) -> Option<Allowed> {
         .map(|(_, allowed)| *allowed)
 }
 
-/// Of a certificate that was good when the connection began.
-fn over(caller: &Caller, code: &str, what: &str) -> Problem {
+/// The error for a certificate that expired or was revoked after the connection was opened.
+fn stale_certificate(caller: &Caller, code: &str, what: &str) -> Problem {
     let next = match caller.identity.role {
-        Role::Agent => "enrol again with a new token: quorate-agent enroll --force TOKEN",
+        Role::Agent => "enroll again with a new token: quorate-agent enroll --force TOKEN",
         Role::Admin | Role::Operator | Role::Viewer | Role::Coordinator => {
-            "let an admin make a new one: quorate user create NAME --role ROLE -o context.yaml"
+            "ask an admin for a new certificate: quorate user create NAME --role ROLE -o context.yaml"
         }
     };
     Problem::new(code, what).next(next)
@@ -135,13 +134,13 @@ fn over(caller: &Caller, code: &str, what: &str) -> Problem {
 /// The layer in front of all services of a listener.
 #[derive(Clone)]
 pub struct Authorize {
-    authority: Arc<Authority>,
-    tenure: Arc<Tenure>,
+    auth: Arc<Auth>,
+    epoch: Arc<Epoch>,
 }
 
 impl Authorize {
-    pub fn new(authority: Arc<Authority>, tenure: Arc<Tenure>) -> Self {
-        Authorize { authority, tenure }
+    pub fn new(auth: Arc<Auth>, epoch: Arc<Epoch>) -> Self {
+        Authorize { auth, epoch }
     }
 
     fn check(&self, request: &http::Request<Body>) -> Result<(), Problem> {
@@ -151,21 +150,21 @@ impl Authorize {
             .get::<Peer>()
             .and_then(|peer| peer.caller.as_deref());
         let unknown = || {
-            Problem::new("denied-method", "this call is not known here")
+            Problem::new("denied-method", "the coordinator does not know this method")
                 .next("install the same version of quorate on both sides")
         };
         let allowed = rule(path).ok_or_else(unknown)?;
         if let Some(caller) = caller {
             // A connection may live on after its certificate has expired or was revoked.
             if caller.expires <= clock::now() {
-                return Err(over(
+                return Err(stale_certificate(
                     caller,
                     "unauthenticated-expired",
                     "your certificate has expired",
                 ));
             }
-            if self.authority.is_denied(&caller.identity, &caller.serial) {
-                return Err(over(
+            if self.auth.is_denied(&caller.identity, &caller.serial) {
+                return Err(stale_certificate(
                     caller,
                     "unauthenticated-revoked",
                     "your certificate was revoked",
@@ -173,19 +172,20 @@ impl Authorize {
             }
         }
         if allowed.admits(caller.map(|caller| caller.identity.role)) {
-            return match self.tenure.refusal() {
-                Some(refusal) if needs_tenure(path, allowed) => Err(refusal),
+            return match self.epoch.refusal() {
+                Some(refusal) if needs_current_epoch(path, allowed) => Err(refusal),
                 Some(_) | None => Ok(()),
             };
         }
-        let who = caller.map_or("a caller without certificate".to_owned(), |caller| {
+        let who = caller.map_or("a caller without a certificate".to_owned(), |caller| {
             caller.identity.to_string()
         });
-        Err(
-            Problem::new("denied-role", format!("{who} may not do this"))
-                .at(path.rsplit('/').next().unwrap_or_default())
-                .next("use a context of a user with the needed role"),
+        Err(Problem::new(
+            "denied-role",
+            format!("{who} is not allowed to call this method"),
         )
+        .at(path.rsplit('/').next().unwrap_or_default())
+        .next("use the context of a user with the required role"))
     }
 }
 
@@ -224,7 +224,7 @@ where
             Ok(()) if request.uri().path().starts_with(OPERATOR) => {
                 let call = self.inner.call(request);
                 Box::pin(async move {
-                    let _open = meters::operator_call();
+                    let _open = instruments::operator_call();
                     call.await
                 })
             }
@@ -242,13 +242,14 @@ where
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use prost::Message;
     use prost_types::FileDescriptorSet;
     use std::collections::BTreeSet;
 
-    fn described() -> BTreeSet<String> {
+    /// The paths of all methods in the protobuf descriptor.
+    pub(crate) fn described() -> BTreeSet<String> {
         let set = FileDescriptorSet::decode(quorate_proto::DESCRIPTOR).unwrap();
         let mut methods = BTreeSet::new();
         for file in &set.file {
@@ -263,6 +264,7 @@ mod tests {
                 }
             }
         }
+        assert!(methods.len() > 20, "the descriptor lists the services");
         methods
     }
 
@@ -274,9 +276,9 @@ mod tests {
         assert_eq!(rule("/quorate.v1.Operator/NewOne"), None);
     }
 
-    /// By what each does, apart from the table.
+    /// Classifies the methods by name, independently of the table.
     #[test]
-    fn who_was_superseded_changes_nothing() {
+    fn a_superseded_coordinator_rejects_all_writes() {
         let changes = [
             "Enroll", "Renew", "Apply", "Create", "Revoke", "Add", "Sign", "Rotate", "RollBack",
             "Drop", "Repair", "Set", "Send", "Export", "Remove", "Recover", "Run", "Cancel",
@@ -285,11 +287,15 @@ mod tests {
         for path in described() {
             let method = path.rsplit('/').next().unwrap();
             let change = changes.iter().any(|word| method.starts_with(word));
-            assert_eq!(needs_tenure(&path, rule(&path).unwrap()), change, "{path}");
+            assert_eq!(
+                needs_current_epoch(&path, rule(&path).unwrap()),
+                change,
+                "{path}"
+            );
         }
     }
 
-    /// The matrix as it was decided, method by method, apart from the table.
+    /// Spells out the intended permissions independently of the table.
     #[test]
     fn every_role_on_every_method() {
         let reads = [

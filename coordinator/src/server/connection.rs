@@ -1,6 +1,6 @@
-//! A connection after its handshake, and who is on the other side.
+//! An established TLS connection and the identity of its peer.
 
-use super::gate::{Gate, Pass};
+use super::limits::{Limiter, Permit};
 use quorate_pki::{Identity, Role, inspect_der};
 use quorate_proto::v1::Problem;
 use std::net::{IpAddr, SocketAddr};
@@ -10,15 +10,15 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_rustls::server::TlsStream;
 
-/// In every request of the connection.
+/// Attached to every request on the connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub address: SocketAddr,
-    /// None on the enrolment listener.
+    /// None on the enrollment listener.
     pub caller: Option<Arc<Caller>>,
 }
 
-/// From the certificate, after the handshake has verified it.
+/// The identity in the verified client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub identity: Identity,
@@ -45,21 +45,21 @@ impl Caller {
 }
 
 pub struct Connection {
-    /// Boxed: it is over a kilobyte, and a task has room for it in each of its states.
+    /// Boxed, because it is over a kilobyte and a task reserves room for it in each of its states.
     pub stream: Box<TlsStream<TcpStream>>,
-    /// That watches its socket, and so is to serve it.
+    /// The runtime that polls the socket, and therefore must serve the connection.
     pub runtime: Handle,
     pub peer: Peer,
-    /// Of its source, and of its node if it is an agent's.
-    pub pass: (Pass<IpAddr>, Option<Pass<String>>),
+    /// The permits of the source address and, for an agent, of its node.
+    pub permit: (Permit<IpAddr>, Option<Permit<String>>),
 }
 
 impl Connection {
     pub fn new(
         stream: TlsStream<TcpStream>,
         address: SocketAddr,
-        pass: Pass<IpAddr>,
-        nodes: &Gate<String>,
+        permit: Permit<IpAddr>,
+        nodes: &Limiter<String>,
     ) -> Result<Self, Problem> {
         let caller = Caller::of(&stream)?;
         let agent = caller.as_ref().filter(|it| it.identity.role == Role::Agent);
@@ -67,17 +67,19 @@ impl Connection {
             let problem = || {
                 Problem::new(
                     "exhausted-connections",
-                    format!("{} has too many", it.identity),
+                    format!("{} has too many connections", it.identity),
                 )
             };
-            nodes.enter(it.identity.id.clone()).ok_or_else(problem)
+            nodes
+                .try_acquire(it.identity.id.clone())
+                .ok_or_else(problem)
         });
-        let pass = (pass, own.transpose()?);
+        let permit = (permit, own.transpose()?);
         Ok(Connection {
             stream: Box::new(stream),
             runtime: Handle::current(),
             peer: Peer { address, caller },
-            pass,
+            permit,
         })
     }
 }

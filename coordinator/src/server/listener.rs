@@ -1,15 +1,15 @@
-//! Accepts connections. Handshakes run in tasks of their own, so that a slow one holds up nobody, and each takes the
-//! TLS configuration of its moment.
+//! Accepts TLS connections. Each handshake runs in its own task, with the current TLS configuration, so a slow one blocks no other.
 //!
-//! All agents may come back at once. They wait for their turn, so many of them that none waits for longer than it has patience, and the
-//! others are told to come later, before any arithmetic. Operators have turns, places and threads of their own.
+//! All agents may reconnect at once. Only as many are queued as can be served before they time out; the others are rejected before any
+//! cryptography runs. Operators have their own queue, limits and threads.
 
 use super::connection::Connection;
-use super::gate::{Gate, Limits, OF_A_NODE, Pass};
-use super::turns::Turns;
-use crate::authority::source;
-use crate::meters::{self, METERS, Open};
+use super::limits::{Limiter, Limits, PER_NODE, Permit};
+use super::throttle::Throttle;
+use crate::auth::source;
+use crate::instruments::{self, GaugeGuard, INSTRUMENTS};
 use quorate_pki::OPERATOR;
+use quorate_proto::v1::Problem;
 use rustls::ServerConfig;
 use rustls::server::{Accepted, Acceptor, ClientHello};
 use std::io::{Error, Write};
@@ -21,23 +21,22 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
-use tokio_rustls::server::{StartHandshake, TlsStream};
+use tokio_rustls::server::StartHandshake;
 use tokio_util::sync::CancellationToken;
 
-/// A client's first packet follows the connection at once; one lost packet or two take a second.
+/// A client sends its ClientHello immediately. One or two lost packets delay it by a second.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// From the connection to the end of its handshake, the wait for its turn included. Clients give up after ten seconds: what comes
-/// later is arithmetic for nobody.
+/// Includes the time in the queue. Clients give up after ten seconds, so a later handshake would be wasted.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(9);
-/// Connections that have shaken hands and wait to be served.
+/// The capacity of the queue of established connections.
 const READY: usize = 256;
-/// Connections that the kernel keeps for us while we are busy: all agents may come back at once.
+/// The listen backlog is large because all agents may reconnect at once.
 const BACKLOG: u32 = 4096;
-/// After an error that lasts, such as too many open files. Connections that end cannot be waited for from here.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// People and scripts: few, and quick to shake hands with.
-const OPERATORS_AT_ONCE: usize = 2;
-/// A fatal alert, "internal error", in the clear as all of TLS is before the server's first words: not yours to mend, come again.
+/// The backoff after a persistent accept error, such as too many open files.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// Operators are few, so two concurrent handshakes are enough.
+const OPERATOR_HANDSHAKES: usize = 2;
+/// A fatal `internal_error` TLS alert, which tells the client to retry. It is sent in plain text, like everything before the ServerHello.
 const BUSY: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
 pub fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
@@ -45,13 +44,13 @@ pub fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    // So that a restart does not wait for connections of the one before.
+    // Do not let connections of the previous process delay a restart.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
-/// Until `shutdown`. A failed handshake is only the end of that connection.
+/// Accepts connections until `shutdown`. A failed handshake affects only its own connection.
 pub fn accept(
     listener: TcpListener,
     config: impl Fn() -> Arc<ServerConfig> + Send + Sync + 'static,
@@ -61,134 +60,138 @@ pub fn accept(
 ) -> mpsc::Receiver<Connection> {
     let (ready, connections) = mpsc::channel(READY);
     tokio::spawn(async move {
-        let silent = Gate::new(limits.silent);
-        let open = Gate::new(limits.connections);
-        let door = Arc::new(Door::new(limits, config, operators, ready));
+        let silent = Limiter::new(limits.silent);
+        let open = Limiter::new(limits.connections);
+        let acceptor = Arc::new(ConnectionAcceptor::new(limits, config, operators, ready));
         loop {
-            // Thousands may be waiting, and each becomes a task that would be before the next order.
+            // Thousands of connections may be waiting. Yield, so that their tasks do not all run before the next order.
             tokio::task::yield_now().await;
             let accepted = tokio::select! {
                 () = shutdown.cancelled() => return,
                 accepted = listener.accept() => accepted,
             };
             let (stream, address) = match accepted {
-                // An IPv4 address that came in over an IPv6 socket counts as what it is.
+                // Treat an IPv4-mapped IPv6 address as IPv4.
                 Ok((stream, from)) => (
                     stream,
                     SocketAddr::new(from.ip().to_canonical(), from.port()),
                 ),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
             let from = source(address.ip());
-            let passes = silent.enter(from).zip(open.enter(from));
-            let Some((silent, pass)) = passes else {
-                turn_away(stream, address);
+            let permits = silent.try_acquire(from).zip(open.try_acquire(from));
+            let Some((silent, permit)) = permits else {
+                reject(stream, address);
                 continue;
             };
-            tokio::spawn(Arc::clone(&door).greet(stream, address, silent, pass));
+            tokio::spawn(Arc::clone(&acceptor).read_hello(stream, address, silent, permit));
         }
     });
     connections
 }
 
-/// What handshakes go through.
-struct Door<C> {
+struct ConnectionAcceptor<C> {
     config: C,
     agents: Lane,
     operators: Lane,
-    nodes: Gate<String>,
+    nodes: Limiter<String>,
     ready: mpsc::Sender<Connection>,
 }
 
 struct Lane {
-    waiting: Gate<IpAddr>,
-    turns: Turns,
+    waiting: Limiter<IpAddr>,
+    throttle: Throttle,
     runtime: Handle,
 }
 
-/// A client that has said hello, and its places.
-struct Greeted {
+/// A client that has sent its ClientHello, with its permits.
+struct PendingHandshake {
     hello: Accepted,
-    /// Of no runtime, on its way to that of its lane.
+    /// Detached from any runtime, so that it can move to the runtime of its lane.
     socket: std::net::TcpStream,
     address: SocketAddr,
     begun: Instant,
-    pass: Pass<IpAddr>,
-    waiting: (Pass<IpAddr>, Open),
+    permit: Permit<IpAddr>,
+    waiting: (Permit<IpAddr>, GaugeGuard),
 }
 
-impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
+impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> ConnectionAcceptor<C> {
     fn new(limits: Limits, config: C, operators: Handle, ready: mpsc::Sender<Connection>) -> Self {
         let agents = Handle::current();
-        Door {
+        ConnectionAcceptor {
             config,
-            nodes: Gate::new(OF_A_NODE),
+            nodes: Limiter::new(PER_NODE),
             ready,
             agents: Lane {
-                waiting: Gate::new(limits.waiting),
-                // Each kind of step has as many.
-                turns: Turns::new(agents.metrics().num_workers().div_ceil(2)),
+                waiting: Limiter::new(limits.waiting),
+                // The throttle has two queues with this many permits each.
+                throttle: Throttle::new(agents.metrics().num_workers().div_ceil(2)),
                 runtime: agents,
             },
             operators: Lane {
-                waiting: Gate::new(limits.operators),
-                turns: Turns::new(OPERATORS_AT_ONCE),
+                waiting: Limiter::new(limits.operators),
+                throttle: Throttle::new(OPERATOR_HANDSHAKES),
                 runtime: operators,
             },
         }
     }
 
-    async fn greet(
+    async fn read_hello(
         self: Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
-        silent: Pass<IpAddr>,
-        pass: Pass<IpAddr>,
+        silent: Permit<IpAddr>,
+        permit: Permit<IpAddr>,
     ) -> Option<()> {
-        let (begun, underway) = (Instant::now(), meters::handshake());
-        // Messages are small and answers are waited for.
+        let (begun, underway) = (Instant::now(), instruments::handshake());
+        // Messages are small and latency matters.
         let _ = stream.set_nodelay(true);
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
-        let hello = said(timeout_at(begun + HELLO_TIMEOUT, hello).await, address)?;
+        let hello = check_outcome(timeout_at(begun + HELLO_TIMEOUT, hello).await, address)?;
         let lane = self.lane(&hello.client_hello());
-        let waiting = lane.waiting.enter(source(address.ip()));
+        let waiting = lane.waiting.try_acquire(source(address.ip()));
         drop(silent);
         let Some(waiting) = waiting else {
-            turn_away(hello.io, address);
+            reject(hello.io, address);
             return None;
         };
-        let greeted = Greeted {
+        let pending = PendingHandshake {
             hello: hello.accepted,
             socket: hello.io.into_std().ok()?,
             address,
             begun,
-            pass,
+            permit,
             waiting: (waiting, underway),
         };
-        lane.runtime.spawn(Arc::clone(&self).shake_hands(greeted));
+        lane.runtime.spawn(Arc::clone(&self).handshake(pending));
         Some(())
     }
 
-    async fn shake_hands(self: Arc<Self>, greeted: Greeted) -> Option<()> {
-        let (lane, address) = (self.lane(&greeted.hello.client_hello()), greeted.address);
+    async fn handshake(self: Arc<Self>, pending: PendingHandshake) -> Option<()> {
+        let (lane, address) = (self.lane(&pending.hello.client_hello()), pending.address);
         let handshake = async {
-            let stream = TcpStream::from_std(greeted.socket)?;
-            let hello = StartHandshake::from_parts(greeted.hello, stream);
+            let stream = TcpStream::from_std(pending.socket)?;
+            let hello = StartHandshake::from_parts(pending.hello, stream);
             hello.into_stream((self.config)()).await
         };
-        let handshake = lane.turns.run(handshake);
-        let shaken = timeout_at(greeted.begun + HANDSHAKE_TIMEOUT, handshake).await;
-        drop(greeted.waiting);
-        let connection = connection(said(shaken, address)?, address, greeted.pass, &self.nodes)?;
+        let handshake = lane.throttle.run(handshake);
+        let outcome = timeout_at(pending.begun + HANDSHAKE_TIMEOUT, handshake).await;
+        drop(pending.waiting);
+        let stream = check_outcome(outcome, address)?;
+        let connection = Connection::new(stream, address, pending.permit, &self.nodes);
+        let log = |problem: &Problem| {
+            tracing::info!(%address, %problem, "closed a connection after its handshake");
+        };
+        let connection = connection.inspect_err(log).ok()?;
         // Fails when the server has stopped.
         self.ready.send(connection).await.ok()
     }
 
-    /// What a client says of itself before it has shown who it is: good for where it waits, and for nothing else.
+    /// Chooses the lane by ALPN. The client is not authenticated yet, so this must affect nothing but queueing.
     fn lane(&self, hello: &ClientHello<'_>) -> &Lane {
         let mut protocols = hello.alpn().into_iter().flatten();
         match protocols.any(|name| name == OPERATOR) {
@@ -198,40 +201,25 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> Door<C> {
     }
 }
 
-fn said<T, E>(outcome: Result<Result<T, Error>, E>, address: SocketAddr) -> Option<T> {
+fn check_outcome<T, E>(outcome: Result<Result<T, Error>, E>, address: SocketAddr) -> Option<T> {
     match outcome {
-        Ok(Ok(said)) => Some(said),
+        Ok(Ok(value)) => Some(value),
         Ok(Err(error)) => {
-            METERS.refused("failed");
+            INSTRUMENTS.refused("failed");
             tracing::info!(%address, %error, "handshake refused");
             None
         }
         Err(_) => {
-            METERS.refused("late");
-            tracing::info!(%address, "handshake took too long");
+            INSTRUMENTS.refused("late");
+            tracing::info!(%address, "handshake timed out");
             None
         }
     }
 }
 
-/// It fits an empty socket's buffer; who does not get it comes again as after any broken connection.
-fn turn_away(stream: TcpStream, address: SocketAddr) {
-    METERS.refused("busy");
+/// The alert fits into an empty socket buffer. A client that misses it retries as after any failed connection.
+fn reject(stream: TcpStream, address: SocketAddr) {
+    INSTRUMENTS.refused("busy");
     let _ = stream.into_std().and_then(|mut it| it.write(&BUSY));
-    tracing::debug!(%address, "too many connections or handshakes, turned one away");
-}
-
-fn connection(
-    stream: TlsStream<TcpStream>,
-    address: SocketAddr,
-    pass: Pass<IpAddr>,
-    nodes: &Gate<String>,
-) -> Option<Connection> {
-    match Connection::new(stream, address, pass, nodes) {
-        Ok(connection) => Some(connection),
-        Err(problem) => {
-            tracing::info!(%address, %problem, "closed a connection after its handshake");
-            None
-        }
-    }
+    tracing::debug!(%address, "rejected a connection: too many connections or handshakes");
 }

@@ -1,4 +1,4 @@
-//! The service of people and scripts. One concern a file; what is about clusters goes to the engine.
+//! The gRPC service for operators. Calls about clusters are forwarded to the engine.
 
 mod artifacts;
 mod audit;
@@ -11,7 +11,7 @@ mod users;
 
 use super::agent::caller;
 use super::status::to_status;
-use super::{Parts, to_the_end};
+use super::{Components, run_to_completion};
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use std::pin::Pin;
@@ -20,12 +20,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 pub struct OperatorService {
-    parts: Parts,
+    parts: Components,
     logs: logs::LogReaders,
 }
 
 impl OperatorService {
-    pub fn new(parts: Parts, shutdown: CancellationToken) -> Self {
+    pub fn new(parts: Components, shutdown: CancellationToken) -> Self {
         let logs = logs::LogReaders::new(shutdown);
         OperatorService { parts, logs }
     }
@@ -33,7 +33,7 @@ impl OperatorService {
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// The caller as the audit trail names it, and what is asked.
+/// Splits a request into the caller's name for the audit log and the message.
 fn open<T>(request: Request<T>) -> Result<(String, T), Status> {
     let (caller, _) = caller(&request).map_err(to_status)?;
     Ok((caller.identity.to_string(), request.into_inner()))
@@ -43,8 +43,52 @@ fn answer<T>(result: Result<T, Problem>) -> Answer<T> {
     result.map(Response::new).map_err(to_status)
 }
 
+/// Implements methods that call the engine's method of the same name. `async_trait` does not see into macros, so this spells out
+/// the signature that it would generate.
+macro_rules! forward_to_engine {
+    ($($method:ident($request:ty) -> $response:ty;)*) => {$(
+        fn $method<'s, 'f>(&'s self, request: Request<$request>) -> Pin<Box<dyn Future<Output = Answer<$response>> + Send + 'f>>
+        where
+            's: 'f,
+        {
+            Box::pin(async move {
+                let (who, request) = open(request)?;
+                answer(self.parts.engine.$method(&who, request).await)
+            })
+        }
+    )*};
+}
+
 #[tonic::async_trait]
 impl Operator for OperatorService {
+    forward_to_engine! {
+        plan(PlanRequest) -> PlanResponse;
+        apply(ApplyRequest) -> ApplyResponse;
+        list_operations(ListOperationsRequest) -> ListOperationsResponse;
+        cancel_operation(CancelOperationRequest) -> CancelOperationResponse;
+        status(StatusRequest) -> StatusResponse;
+        check(CheckRequest) -> CheckResponse;
+        sign_user(SignUserRequest) -> SignUserResponse;
+        create_snapshot(CreateSnapshotRequest) -> CreateSnapshotResponse;
+        list_snapshots(ListSnapshotsRequest) -> ListSnapshotsResponse;
+        show_endpoint(ShowEndpointRequest) -> ShowEndpointResponse;
+        plan_rotation(RotateEndpointRequest) -> PlanRotationResponse;
+        rotate_endpoint(RotateEndpointRequest) -> ApplyResponse;
+        roll_back_endpoint(RollBackEndpointRequest) -> ApplyResponse;
+        drop_endpoint(DropEndpointRequest) -> ApplyResponse;
+        repair_endpoint(RepairEndpointRequest) -> ApplyResponse;
+        renew_cluster_certificates(RenewClusterCertificatesRequest) -> ApplyResponse;
+        set_names(SetNamesRequest) -> ApplyResponse;
+        plan_removal(RemovalRequest) -> PlanRemovalResponse;
+        remove_node(RemovalRequest) -> ApplyResponse;
+        plan_power(PowerRequest) -> PlanPowerResponse;
+        set_power(PowerRequest) -> ApplyResponse;
+        plan_drill(DrillRequest) -> PlanDrillResponse;
+        run_drill(DrillRequest) -> ApplyResponse;
+        plan_recovery(RecoveryRequest) -> PlanRecoveryResponse;
+        recover(RecoveryRequest) -> ApplyResponse;
+    }
+
     type WatchOperationStream = Pin<Box<dyn Stream<Item = Result<OperationEvent, Status>> + Send>>;
 
     async fn create_token(
@@ -76,25 +120,7 @@ impl Operator for OperatorService {
     async fn revoke_node(&self, request: Request<RevokeNodeRequest>) -> Answer<RevokeNodeResponse> {
         let (who, request) = open(request)?;
         let parts = self.parts.clone();
-        answer(to_the_end(async move { nodes::revoke(&parts, &who, &request).await }).await)
-    }
-
-    async fn plan(&self, request: Request<PlanRequest>) -> Answer<PlanResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan(&who, request).await)
-    }
-
-    async fn apply(&self, request: Request<ApplyRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.apply(&who, request).await)
-    }
-
-    async fn list_operations(
-        &self,
-        request: Request<ListOperationsRequest>,
-    ) -> Answer<ListOperationsResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.list_operations(&who, request).await)
+        answer(run_to_completion(async move { nodes::revoke(&parts, &who, &request).await }).await)
     }
 
     async fn watch_operation(
@@ -125,19 +151,6 @@ impl Operator for OperatorService {
         answer(self.logs.read(&self.parts, caller, request).await)
     }
 
-    async fn cancel_operation(
-        &self,
-        request: Request<CancelOperationRequest>,
-    ) -> Answer<CancelOperationResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.cancel_operation(&who, request).await)
-    }
-
-    async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.status(&who, request).await)
-    }
-
     type WatchStatusStream = Pin<Box<dyn Stream<Item = Result<StatusEvent, Status>> + Send>>;
 
     async fn watch_status(
@@ -150,16 +163,6 @@ impl Operator for OperatorService {
         Ok(Response::new(Box::pin(
             events.map(|event| event.map_err(to_status)),
         )))
-    }
-
-    async fn check(&self, request: Request<CheckRequest>) -> Answer<CheckResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.check(&who, request).await)
-    }
-
-    async fn sign_user(&self, request: Request<SignUserRequest>) -> Answer<SignUserResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.sign_user(&who, request).await)
     }
 
     async fn add_artifact(
@@ -188,13 +191,13 @@ impl Operator for OperatorService {
 
     async fn create_user(&self, request: Request<CreateUserRequest>) -> Answer<CreateUserResponse> {
         let (who, request) = open(request)?;
-        answer(self.parts.authority.create_user(&who, &request).await)
+        answer(self.parts.auth.create_user(&who, &request).await)
     }
 
     async fn revoke_user(&self, request: Request<RevokeUserRequest>) -> Answer<RevokeUserResponse> {
         let (who, request) = open(request)?;
         let parts = self.parts.clone();
-        answer(to_the_end(async move { users::revoke(&parts, &who, &request).await }).await)
+        answer(run_to_completion(async move { users::revoke(&parts, &who, &request).await }).await)
     }
 
     async fn list_certificates(
@@ -208,22 +211,6 @@ impl Operator for OperatorService {
     async fn list_audit(&self, request: Request<ListAuditRequest>) -> Answer<ListAuditResponse> {
         let (_, request) = open(request)?;
         answer(audit::list(&self.parts, &request))
-    }
-
-    async fn create_snapshot(
-        &self,
-        request: Request<CreateSnapshotRequest>,
-    ) -> Answer<CreateSnapshotResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.create_snapshot(&who, request).await)
-    }
-
-    async fn list_snapshots(
-        &self,
-        request: Request<ListSnapshotsRequest>,
-    ) -> Answer<ListSnapshotsResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.list_snapshots(&who, request).await)
     }
 
     type ExportSnapshotStream = snapshots::Chunks;
@@ -243,117 +230,11 @@ impl Operator for OperatorService {
         answer(backup::start(&self.parts, &who).await)
     }
 
-    async fn show_endpoint(
-        &self,
-        request: Request<ShowEndpointRequest>,
-    ) -> Answer<ShowEndpointResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.show_endpoint(&who, request).await)
-    }
-
-    async fn plan_rotation(
-        &self,
-        request: Request<RotateEndpointRequest>,
-    ) -> Answer<PlanRotationResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_rotation(&who, request).await)
-    }
-
-    async fn rotate_endpoint(
-        &self,
-        request: Request<RotateEndpointRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.rotate_endpoint(&who, request).await)
-    }
-
-    async fn roll_back_endpoint(
-        &self,
-        request: Request<RollBackEndpointRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.roll_back_endpoint(&who, request).await)
-    }
-
-    async fn drop_endpoint(&self, request: Request<DropEndpointRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.drop_endpoint(&who, request).await)
-    }
-
-    async fn repair_endpoint(
-        &self,
-        request: Request<RepairEndpointRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.repair_endpoint(&who, request).await)
-    }
-
     async fn show_certificates(
         &self,
         request: Request<ShowCertificatesRequest>,
     ) -> Answer<ShowCertificatesResponse> {
         let (who, request) = open(request)?;
-        answer(users::shown_certificates(&self.parts, &who, request).await)
-    }
-
-    async fn renew_cluster_certificates(
-        &self,
-        request: Request<RenewClusterCertificatesRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(
-            self.parts
-                .engine
-                .renew_cluster_certificates(&who, request)
-                .await,
-        )
-    }
-
-    async fn set_names(&self, request: Request<SetNamesRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.set_names(&who, request).await)
-    }
-
-    async fn plan_removal(&self, request: Request<RemovalRequest>) -> Answer<PlanRemovalResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_removal(&who, request).await)
-    }
-
-    async fn remove_node(&self, request: Request<RemovalRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.remove_node(&who, request).await)
-    }
-
-    async fn plan_power(&self, request: Request<PowerRequest>) -> Answer<PlanPowerResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_power(&who, request).await)
-    }
-
-    async fn set_power(&self, request: Request<PowerRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.set_power(&who, request).await)
-    }
-
-    async fn plan_drill(&self, request: Request<DrillRequest>) -> Answer<PlanDrillResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_drill(&who, request).await)
-    }
-
-    async fn run_drill(&self, request: Request<DrillRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.run_drill(&who, request).await)
-    }
-
-    async fn plan_recovery(
-        &self,
-        request: Request<RecoveryRequest>,
-    ) -> Answer<PlanRecoveryResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.plan_recovery(&who, request).await)
-    }
-
-    async fn recover(&self, request: Request<RecoveryRequest>) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.engine.recover(&who, request).await)
+        answer(users::show_certificates(&self.parts, &who, request).await)
     }
 }

@@ -1,4 +1,4 @@
-//! Files on their way from a node to an operator: passed on piece by piece, never kept.
+//! Relays files from a node to an operator in chunks, without storing them.
 
 use quorate_proto::v1::{FileChunk, Problem};
 use std::collections::BTreeMap;
@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// At a time, in all: each holds some pieces in memory.
-const AT_ONCE: usize = 8;
-/// Pieces between the two connections; beyond it the node waits for the operator.
-const BETWEEN: usize = 4;
+/// Each transfer buffers a few chunks in memory.
+const MAX_TRANSFERS: usize = 8;
+/// The number of buffered chunks. When the buffer is full, the node waits for the operator.
+const BUFFERED_CHUNKS: usize = 4;
 
 pub type Sender = mpsc::Sender<Result<FileChunk, Status>>;
 pub type Receiver = mpsc::Receiver<Result<FileChunk, Status>>;
@@ -21,7 +21,7 @@ pub struct Transfers {
 
 struct Waiting {
     node: String,
-    /// None: the node sends already.
+    /// `None` once the node has started to send.
     to: Option<Sender>,
 }
 
@@ -32,17 +32,17 @@ pub struct Transfer {
 }
 
 impl Transfers {
-    /// For what this node will send. The sender is for who has to tell that it cannot.
+    /// Registers a transfer from this node. The caller can use the returned sender to report a failure.
     pub fn open(&self, node: &str) -> Result<(Transfer, Sender, Receiver), Problem> {
         let mut waiting = lock(&self.waiting);
-        if waiting.len() >= AT_ONCE {
+        if waiting.len() >= MAX_TRANSFERS {
             return Err(Problem::new(
                 "exhausted-transfers",
-                format!("{AT_ONCE} files are being sent already"),
+                format!("{MAX_TRANSFERS} transfers are already running"),
             )
             .next("try again when they are done"));
         }
-        let (to, receiver) = mpsc::channel(BETWEEN);
+        let (to, receiver) = mpsc::channel(BUFFERED_CHUNKS);
         let id = ulid::Ulid::new().to_string();
         let entry = Waiting {
             node: node.to_owned(),
@@ -56,7 +56,7 @@ impl Transfers {
         Ok((transfer, to, receiver))
     }
 
-    /// Once, and only by the node that was asked.
+    /// Succeeds only once, and only for the expected node.
     pub fn take(&self, id: &str, node: &str) -> Option<Sender> {
         let mut waiting = lock(&self.waiting);
         let entry = waiting.get_mut(id).filter(|entry| entry.node == node)?;
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_node_once_and_not_after_the_end() {
+    fn only_the_expected_node_can_take_an_open_transfer_once() {
         let transfers = Transfers::default();
         let (transfer, _, _receiver) = transfers.open("n1").unwrap();
         assert!(transfers.take(&transfer.id, "n2").is_none());
@@ -90,7 +90,10 @@ mod tests {
         let id = second.id.clone();
         drop(second);
         assert!(transfers.take(&id, "n1").is_none());
-        let open: Vec<_> = (0..AT_ONCE).map(|_| transfers.open("n1")).collect();
-        assert_eq!(open.iter().filter(|one| one.is_ok()).count(), AT_ONCE - 1);
+        let open: Vec<_> = (0..MAX_TRANSFERS).map(|_| transfers.open("n1")).collect();
+        assert_eq!(
+            open.iter().filter(|one| one.is_ok()).count(),
+            MAX_TRANSFERS - 1
+        );
     }
 }

@@ -1,7 +1,7 @@
-//! What is known of one node from its session. Stays when the session ends, marked as not connected.
+//! The state of a node as seen through its session. It is kept after the session ends, marked as disconnected.
 
 use super::Node;
-use super::news::is_same;
+use super::report_diff::is_same;
 use crate::clock;
 use quorate_proto::v1::{Hello, NodeReport};
 use std::net::SocketAddr;
@@ -13,11 +13,11 @@ pub struct NodeView {
     pub id: String,
     pub name: String,
     pub connected: bool,
-    /// Counts sessions: another number is another session.
+    /// Distinguishes the node's sessions.
     pub session: u64,
-    /// Monotonic: decisions are made from this one.
+    /// Monotonic time, used for decisions.
     pub last_heard: Instant,
-    /// For people.
+    /// Wall-clock time, used for display.
     pub last_heard_unix_ms: i64,
     pub peer: SocketAddr,
     pub agent_version: String,
@@ -27,13 +27,19 @@ pub struct NodeView {
     pub boot_id: String,
     pub running_orders: Arc<[String]>,
     pub report: Option<Arc<NodeReport>>,
-    /// When the report came.
+    /// When the report arrived.
     pub reported: Option<Instant>,
-    /// The node's clock less ours, the time on the wire included.
+    /// The node's clock minus the coordinator's, including network latency.
     pub clock_offset_ms: i64,
 }
 
 impl NodeView {
+    /// Whether the node is connected and was heard from recently.
+    pub fn is_alive(&self, now: Instant) -> bool {
+        let silence = now.saturating_duration_since(self.last_heard);
+        self.connected && silence.as_secs() < quorate_proto::limits::LOST_AFTER_SECONDS
+    }
+
     pub(super) fn connected(node: &Node, session: u64, hello: &Hello, peer: SocketAddr) -> Self {
         NodeView {
             id: node.id.clone(),
@@ -63,13 +69,13 @@ impl NodeView {
         self.clock_offset_ms = unix_ms.saturating_sub(clock::unix_ms());
     }
 
-    /// Returns whether there is anything new in it.
+    /// Stores a report and returns whether it differs from the previous one.
     pub(super) fn observed(&mut self, mut report: NodeReport) -> bool {
         if report.unix_ms != 0 {
             self.clock(report.unix_ms);
         }
         let before = self.report.as_deref();
-        let news = before.is_none_or(|before| !is_same(before, &report));
+        let changed = before.is_none_or(|before| !is_same(before, &report));
         if std::mem::take(&mut report.same_certificates)
             && let Some(before) = self.report.take()
         {
@@ -78,6 +84,6 @@ impl NodeView {
         }
         self.report = Some(Arc::new(report));
         self.reported = Some(Instant::now());
-        news
+        changed
     }
 }

@@ -1,22 +1,22 @@
-//! What is done about nodes that have fallen silent for good.
+//! The `deadNodes` section: what to do about nodes that stay unreachable.
 
+use super::FieldError;
+use super::duration::seconds_in;
 use super::file::{ClusterFile, DeadPolicy, DistributionField, Role};
-use super::snapshots::seconds;
 use quorate_planner::dead::{AFTER_FENCED_MS, DeadNodes, Policy};
 use std::ops::RangeInclusive;
 
-/// A kubelet renews its lease each 10 s: sooner, one late renewal would pass for a death. Beyond five minutes Kubernetes evicts by
-/// itself, and much later is as good as never.
+/// A kubelet renews its lease every 10 s, so a shorter time would mistake one late renewal for a dead node. After five minutes Kubernetes
+/// evicts pods itself, so a much longer time is useless.
 const AFTER: RangeInclusive<u32> = 15..=3_600;
 
-/// A machine that boots slowly, or waits for a check of its disks, is not to be lost for that.
+/// A slow boot or a file system check must not get a machine purged.
 const PURGE_AFTER: RangeInclusive<u32> = 300..=30 * 24 * 3_600;
 
-/// What the file means, or the field and what is wrong with it.
-pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> {
-    let wish = &file.dead_nodes;
+pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
+    let section = &file.dead_nodes;
     let mut resolved = DeadNodes {
-        policy: match wish.policy {
+        policy: match section.policy {
             DeadPolicy::Off => Policy::Off,
             DeadPolicy::Taint => Policy::Taint,
             DeadPolicy::Fence => Policy::Fence,
@@ -24,7 +24,7 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> 
         },
         ..DeadNodes::default()
     };
-    let least_after = match resolved.policy {
+    let min_after = match resolved.policy {
         Policy::Off | Policy::Taint => *AFTER.start(),
         Policy::Fence | Policy::Purge => {
             resolved.after_ms = AFTER_FENCED_MS;
@@ -32,23 +32,17 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> 
         }
     };
     if file.distribution == DistributionField::Etcd && resolved.policy != Policy::Off {
-        let wrong = "an etcd cluster of its own has no pods to free; only `off` has a meaning here";
+        let wrong = "a standalone etcd cluster has no pods to evict, so the policy must be `off`";
         return Err(("deadNodes.policy", wrong.to_owned()));
     }
-    if let Some(text) = wish.after.as_deref() {
-        let after = seconds(text).filter(|it| (least_after..=*AFTER.end()).contains(it));
-        let wrong = || {
-            format!(
-                "{text:?} is not a time from {least_after}s to 1h, such as {least_after}s or 2m"
-            )
-        };
-        let after = after.ok_or_else(|| ("deadNodes.after", wrong()))?;
+    if let Some(text) = section.after.as_deref() {
+        let expected = format!("from {min_after}s to 1h, such as {min_after}s or 2m");
+        let after = seconds_in("deadNodes.after", text, min_after..=*AFTER.end(), &expected)?;
         resolved.after_ms = u64::from(after) * 1_000;
     }
-    if let Some(text) = wish.purge_after.as_deref() {
-        let after = seconds(text).filter(|it| PURGE_AFTER.contains(it));
-        let wrong = || format!("{text:?} is not a time from 5m to 30d, such as 1h");
-        let after = after.ok_or_else(|| ("deadNodes.purgeAfter", wrong()))?;
+    if let Some(text) = section.purge_after.as_deref() {
+        let expected = "from 5m to 30d, such as 1h";
+        let after = seconds_in("deadNodes.purgeAfter", text, PURGE_AFTER, expected)?;
         resolved.purge_after_ms = u64::from(after) * 1_000;
     }
     let has = |role: Role| {
@@ -57,36 +51,36 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, (&'static str, String)> 
             .filter(|it| it.roles.contains(&role))
             .count()
     };
-    resolved.min_healthy_control_planes = least(
+    resolved.min_healthy_control_planes = minimum(
         "deadNodes.minHealthyControlPlanes",
-        wish.min_healthy_control_planes,
+        section.min_healthy_control_planes,
         has(Role::ControlPlane),
         "control planes",
     )?;
-    resolved.min_healthy_workers = least(
+    resolved.min_healthy_workers = minimum(
         "deadNodes.minHealthyWorkers",
-        wish.min_healthy_workers,
+        section.min_healthy_workers,
         has(Role::Worker),
         "workers",
     )?;
     Ok(resolved)
 }
 
-/// More than there are would keep everything from being done, which is not what anybody means.
-fn least(
+/// Rejects a minimum above the number of nodes, because it would block every action.
+fn minimum(
     field: &'static str,
-    wish: Option<u32>,
+    minimum: Option<u32>,
     present: usize,
     what: &str,
-) -> Result<Option<usize>, (&'static str, String)> {
-    let Some(wish) = wish.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) else {
+) -> Result<Option<usize>, FieldError> {
+    let Some(minimum) = minimum.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) else {
         return Ok(None);
     };
-    if wish > present {
-        let wrong = format!("{wish} is more than the {present} {what} of the file");
+    if minimum > present {
+        let wrong = format!("{minimum} exceeds the number of {what} in the file ({present})");
         return Err((field, wrong));
     }
-    Ok(Some(wish))
+    Ok(Some(minimum))
 }
 
 #[cfg(test)]

@@ -1,25 +1,24 @@
-//! When what belongs to no node of the file is taken for left over.
+//! The `orphans` section: when something that belongs to no node in the file is cleaned up.
 
+use super::FieldError;
+use super::duration::seconds_in;
 use super::file;
-use super::snapshots::seconds;
 use quorate_planner::orphans::AFTER_MS;
 use std::ops::RangeInclusive;
 
-/// Sooner, a member would go that somebody is about to start; much later is as good as never.
+/// A shorter time could remove a member that is about to be started. A much longer one is useless.
 const AFTER: RangeInclusive<u32> = 10..=24 * 3_600;
 
-/// In milliseconds, or the field and what is wrong with it.
-pub fn resolve(wish: &file::Orphans) -> Result<u64, (&'static str, String)> {
-    let Some(text) = wish.after.as_deref() else {
+/// Returns the delay in milliseconds.
+pub fn resolve(section: &file::Orphans) -> Result<u64, FieldError> {
+    let Some(text) = section.after.as_deref() else {
         return Ok(AFTER_MS);
     };
-    let after = seconds(text).filter(|after| AFTER.contains(after));
-    let wrong = || format!("{text:?} is not a time from 10s to 1d, such as 5m");
-    let after = after.ok_or_else(|| ("orphans.after", wrong()))?;
+    let after = seconds_in("orphans.after", text, AFTER, "from 10s to 1d, such as 5m")?;
     Ok(u64::from(after) * 1_000)
 }
 
-/// Of records that were written before there was a choice.
+/// The default for records that were written before this setting existed.
 pub fn default_after_ms() -> u64 {
     AFTER_MS
 }
@@ -29,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times() {
+    fn the_delay_must_be_in_range() {
         for (text, expected) in [
             (None, Some(AFTER_MS)),
             (Some("10s"), Some(10_000)),
@@ -38,10 +37,10 @@ mod tests {
             (Some("25h"), None),
             (Some("soon"), None),
         ] {
-            let wish = file::Orphans {
+            let section = file::Orphans {
                 after: text.map(str::to_owned),
             };
-            assert_eq!(resolve(&wish).ok(), expected, "{text:?}");
+            assert_eq!(resolve(&section).ok(), expected, "{text:?}");
         }
     }
 }

@@ -1,15 +1,14 @@
-//! From the file as written to what it means: defaults filled in, every mistake found at once.
-//!
-//! [`nodes`], [`entrance`], [`cluster`], [`documents`], [`install`]: the parts of the file.
+//! Validates a cluster file and fills in its defaults. All errors are reported, not only the first.
 
 mod cluster;
 mod documents;
-mod entrance;
+mod endpoint;
 mod install;
 mod nodes;
 #[cfg(test)]
 mod tests;
 
+use super::FieldError;
 use super::addon_subnets;
 use super::address;
 use super::dead_nodes;
@@ -17,7 +16,7 @@ use super::file::{self, ClusterFile, DistributionField, Mode};
 use super::images;
 use super::kubeadm::Findings;
 use super::orphans;
-use super::proof;
+use super::probes;
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use quorate_planner::dead::DeadNodes;
@@ -33,7 +32,7 @@ pub const ETCD_CLIENT_PORT: u16 = 2379;
 pub const ETCD_PEER_PORT: u16 = 2380;
 pub const STATS_PORT: u16 = 8080;
 
-/// The file, resolved. Stored as the cluster's wish.
+/// The resolved cluster file, which is stored as the cluster's desired state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Spec {
     pub cluster: ClusterConfig,
@@ -51,13 +50,13 @@ pub struct Spec {
     pub storage: Option<Storage>,
     #[serde(default)]
     pub dead_nodes: DeadNodes,
-    /// Tries to prove a load balancer of somebody else's.
-    #[serde(default = "proof::most")]
+    /// How often an external load balancer is probed.
+    #[serde(default = "probes::default_probes")]
     pub probes: u32,
-    /// How long something has to be nobody's before it is cleaned.
+    /// How long an orphan must exist before it is cleaned up.
     #[serde(default = "orphans::default_after_ms")]
     pub orphans_after_ms: u64,
-    /// That the add-ons run.
+    /// The images that the add-ons use.
     #[serde(default)]
     pub images: Vec<String>,
 }
@@ -127,20 +126,20 @@ impl SpecNode {
     }
 }
 
-/// The address of an enrolled agent by its node's name, for nodes whose address the file leaves out.
+/// Looks up an enrolled agent's address by node name, for nodes that have no address in the file.
 pub type KnownAddress<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// A file that can be carried out, and what else there is to say about it.
+/// A usable cluster file with its remaining findings.
 pub struct Examined {
     pub spec: Spec,
-    /// Mistakes in the kubeadm documents or the subnets that earlier releases accepted, so that a running cluster may have them.
+    /// Errors in the kubeadm documents or subnets that earlier releases accepted, so a running cluster may have them.
     pub mistakes: Vec<Problem>,
     pub warnings: Vec<String>,
     /// The kubeadm documents before they were normalized, which is how earlier releases stored them.
     pub documents_as_written: Vec<String>,
 }
 
-/// The file of a new cluster, in which every mistake counts.
+/// Resolves the file of a new cluster, for which every error is fatal.
 pub fn resolve(
     text: &str,
     attachments: &BTreeMap<String, String>,
@@ -160,7 +159,7 @@ pub fn examine(
 ) -> Result<Examined, Vec<Problem>> {
     let parsed = file::parse(text).map_err(|error| {
         vec![
-            Problem::new("file-syntax", "the cluster file cannot be read")
+            Problem::new("file-syntax", "cannot parse the cluster file")
                 .at("cluster file")
                 .because(error)
                 .next("correct the file; the fields are described in `man quorate-cluster-file`"),
@@ -187,7 +186,7 @@ pub fn examine(
     })
 }
 
-/// Of a cluster, a node or a front end.
+/// Whether this is a valid name for a cluster, node or frontend.
 pub fn is_name(name: &str) -> bool {
     let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'.';
     !name.is_empty()
@@ -224,6 +223,7 @@ impl Resolver<'_> {
             let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet);
             self.findings.warnings.extend(differing);
         }
+        let prove_within = self.file.load_balancer.prove_within.as_deref();
         Spec {
             cluster,
             mode: self.file.load_balancer.mode,
@@ -235,75 +235,39 @@ impl Resolver<'_> {
             containerd: kubeadm.then(|| self.containerd()),
             apt: self.apt(),
             hold: self.file.install.hold.unwrap_or(true),
-            snapshots: self.snapshots(),
-            storage: self.storage(),
-            dead_nodes: self.dead_nodes(),
-            probes: self.probes(),
-            orphans_after_ms: self.orphans_after_ms(),
+            snapshots: self.or_report(snapshots::resolve(&self.file.snapshots)),
+            storage: self.or_report(storage::resolve(&self.file.storage, kubeadm)),
+            dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
+            probes: self.or_report(probes::resolve(prove_within)),
+            orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),
         }
     }
 
-    fn probes(&mut self) -> u32 {
-        match proof::resolve(self.file.load_balancer.prove_within.as_deref()) {
-            Ok(tries) => tries,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                proof::most()
-            }
+    /// Records an error and continues with a placeholder, so that later errors are found too.
+    fn or_report<T: Default>(&mut self, result: Result<T, FieldError>) -> T {
+        result.unwrap_or_else(|(field, what)| {
+            self.report(field, what);
+            T::default()
+        })
+    }
+
+    fn distribution(&self) -> Distribution {
+        match self.file.distribution {
+            DistributionField::Kubeadm => Distribution::Kubeadm,
+            DistributionField::Etcd => Distribution::Etcd,
         }
     }
 
-    fn orphans_after_ms(&mut self) -> u64 {
-        match orphans::resolve(&self.file.orphans) {
-            Ok(after_ms) => after_ms,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                orphans::default_after_ms()
-            }
-        }
-    }
-
-    fn dead_nodes(&mut self) -> DeadNodes {
-        match dead_nodes::resolve(self.file) {
-            Ok(policy) => policy,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                DeadNodes::default()
-            }
-        }
-    }
-
-    fn storage(&mut self) -> Option<Storage> {
-        let kubeadm = self.file.distribution == DistributionField::Kubeadm;
-        match storage::resolve(&self.file.storage, kubeadm) {
-            Ok(storage) => storage,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                None
-            }
-        }
-    }
-
-    fn snapshots(&mut self) -> Snapshots {
-        match snapshots::resolve(&self.file.snapshots) {
-            Ok(found) => found,
-            Err((field, what)) => {
-                self.wrong(field, what);
-                Snapshots::default()
-            }
-        }
-    }
-
-    fn wrong(&mut self, field: &str, what: impl Into<String>) {
+    fn report(&mut self, field: &str, what: impl Into<String>) {
         self.problems
             .push(Problem::new("file-invalid", what).at(format!("cluster file, {field}")));
     }
 
     fn check_name(&mut self, field: &str, name: &str) {
         if !is_name(name) {
-            self.wrong(
+            self.report(
                 field,
-                format!("{name:?} is not a name: lower-case letters, digits, '-' and '.', at most 63, starting and ending with a letter or digit"),
+                format!("{name:?} is not a valid name: use at most 63 lower-case letters, digits, '-' and '.', starting and ending with a letter or digit"),
             );
         }
     }
@@ -312,7 +276,10 @@ impl Resolver<'_> {
         match self.attachments.get(path) {
             Some(text) => text.clone(),
             None => {
-                self.wrong(field, format!("the file {path} did not come along"));
+                self.report(
+                    field,
+                    format!("the file {path} was not sent with the cluster file"),
+                );
                 String::new()
             }
         }

@@ -1,13 +1,14 @@
-//! Who is asked before a node is taken down: storage that has a quorum of its own.
+//! The `storage` section: a check of replicated storage that must pass before a node is taken down.
 
+use super::FieldError;
+use super::duration::seconds_in;
 use super::file;
-use super::snapshots::seconds;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
 const SECONDS: RangeInclusive<u32> = 1..=300;
 const DEFAULT_SECONDS: u32 = 30;
-/// A command line, not a program.
+/// Anything longer belongs in a script.
 const MAX_WORDS: usize = 64;
 const MAX_WORD: usize = 4_096;
 
@@ -19,64 +20,57 @@ pub struct Storage {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Check {
-    /// The operator's own program with its arguments; runs as root on a control plane.
+    /// A program and its arguments, run as root on a control plane.
     Command(Vec<String>),
-    /// Ceph, through Rook's toolbox in this namespace.
+    /// Checks Ceph through the Rook toolbox in this namespace.
     RookCeph(String),
 }
 
-/// What the file means, or the field and what is wrong with it.
-pub fn resolve(
-    wish: &file::Storage,
-    kubeadm: bool,
-) -> Result<Option<Storage>, (&'static str, String)> {
-    let Some(wish) = &wish.check else {
+pub fn resolve(section: &file::Storage, kubeadm: bool) -> Result<Option<Storage>, FieldError> {
+    let Some(section) = &section.check else {
         return Ok(None);
     };
-    let seconds = match wish.timeout.as_deref() {
+    let seconds = match section.timeout.as_deref() {
         None => DEFAULT_SECONDS,
-        Some(text) => seconds(text)
-            .filter(|it| SECONDS.contains(it))
-            .ok_or_else(|| {
-                let wrong = format!("{text:?} is not a time from 1s to 5m");
-                ("storage.check.timeout", wrong)
-            })?,
+        Some(text) => seconds_in("storage.check.timeout", text, SECONDS, "from 1s to 5m")?,
     };
-    let check = match (&wish.command, &wish.rook_ceph) {
+    let check = match (&section.command, &section.rook_ceph) {
         (Some(words), None) => Check::Command(command(words)?),
         (None, Some(rook)) if kubeadm => Check::RookCeph(namespace(&rook.namespace)?),
         (None, Some(_)) => {
-            let wrong = "Rook runs on Kubernetes, and this is a cluster of etcd alone";
+            let wrong = "Rook needs Kubernetes, but this is a standalone etcd cluster";
             return Err(("storage.check.rook-ceph", wrong.to_owned()));
         }
         (None, None) | (Some(_), Some(_)) => {
-            let wrong = "name either a command or rook-ceph";
+            let wrong = "specify exactly one of command and rook-ceph";
             return Err(("storage.check", wrong.to_owned()));
         }
     };
     Ok(Some(Storage { check, seconds }))
 }
 
-fn command(words: &[String]) -> Result<Vec<String>, (&'static str, String)> {
+fn command(words: &[String]) -> Result<Vec<String>, FieldError> {
     let wrong = |what: String| Err(("storage.check.command", what));
     let Some(program) = words.first() else {
-        return wrong("it is empty: name a program and its arguments, one a list item".to_owned());
+        return wrong(
+            "the command is empty: list the program and each argument as separate items".to_owned(),
+        );
     };
     if !program.starts_with('/') {
-        return wrong(format!("{program:?} is no absolute path of a program"));
+        return wrong(format!("the program {program:?} is not an absolute path"));
     }
     if words.len() > MAX_WORDS || words.iter().any(|it| it.len() > MAX_WORD) {
         return wrong(format!(
-            "it is longer than {MAX_WORDS} words of {MAX_WORD} bytes: put it into a script"
+            "the command exceeds {MAX_WORDS} arguments or {MAX_WORD} bytes per argument: move it into a script"
         ));
     }
     if words.iter().any(|it| it.contains('\0')) {
-        return wrong("it holds a zero byte".to_owned());
+        return wrong("the command contains a NUL byte".to_owned());
     }
     Ok(words.to_vec())
 }
 
-fn namespace(name: &str) -> Result<String, (&'static str, String)> {
+fn namespace(name: &str) -> Result<String, FieldError> {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let ends = !name.starts_with('-') && !name.ends_with('-');
     if (1..=63).contains(&name.len()) && name.bytes().all(plain) && ends {
@@ -84,7 +78,7 @@ fn namespace(name: &str) -> Result<String, (&'static str, String)> {
     }
     Err((
         "storage.check.rook-ceph.namespace",
-        format!("{name:?} is no name of a namespace"),
+        format!("{name:?} is not a valid namespace name"),
     ))
 }
 
@@ -92,26 +86,26 @@ fn namespace(name: &str) -> Result<String, (&'static str, String)> {
 mod tests {
     use super::*;
 
-    fn meant(text: &str, kubeadm: bool) -> Result<Option<Storage>, String> {
-        let wish: file::Storage = serde_saphyr::from_str(text).map_err(|it| it.to_string())?;
-        resolve(&wish, kubeadm).map_err(|(field, _)| field.to_owned())
+    fn resolved(text: &str, kubeadm: bool) -> Result<Option<Storage>, String> {
+        let section: file::Storage = serde_saphyr::from_str(text).map_err(|it| it.to_string())?;
+        resolve(&section, kubeadm).map_err(|(field, _)| field.to_owned())
     }
 
     #[test]
-    fn what_is_asked_and_what_is_refused() {
+    fn storage_checks_are_validated() {
         let command = Storage {
             check: Check::Command(vec!["/usr/local/sbin/ok".into(), "a b".into()]),
             seconds: 30,
         };
         let text = "check: {command: [/usr/local/sbin/ok, a b], on: control-plane}";
-        assert_eq!(meant(text, false), Ok(Some(command)));
+        assert_eq!(resolved(text, false), Ok(Some(command)));
         let rook = Storage {
             check: Check::RookCeph("rook-ceph".into()),
             seconds: 60,
         };
         let text = "check: {rook-ceph: {}, timeout: 1m}";
-        assert_eq!(meant(text, true), Ok(Some(rook)));
-        assert_eq!(meant("{}", true), Ok(None));
+        assert_eq!(resolved(text, true), Ok(Some(rook)));
+        assert_eq!(resolved("{}", true), Ok(None));
         for (text, kubeadm, field) in [
             ("check: {rook-ceph: {}}", false, "storage.check.rook-ceph"),
             ("check: {}", true, "storage.check"),
@@ -137,10 +131,10 @@ mod tests {
                 "storage.check.rook-ceph.namespace",
             ),
         ] {
-            assert_eq!(meant(text, kubeadm), Err(field.to_owned()), "{text}");
+            assert_eq!(resolved(text, kubeadm), Err(field.to_owned()), "{text}");
         }
-        // No shell, and nowhere else.
-        assert!(meant("check: {command: /a b}", true).is_err());
-        assert!(meant("check: {command: [/a], on: worker}", true).is_err());
+        // Shell command lines and other locations are not supported.
+        assert!(resolved("check: {command: /a b}", true).is_err());
+        assert!(resolved("check: {command: [/a], on: worker}", true).is_err());
     }
 }

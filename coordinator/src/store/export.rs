@@ -1,21 +1,21 @@
-//! The logical export: all records as lines of text, from which the database can be made anew.
+//! Logical exports: all records as lines of text, from which the database can be rebuilt.
 
 use super::disk::{remove_files, sync_folder};
 use super::record::{Records, Revision};
-use super::tail::{self, Written};
-use super::{StoreError, line, number};
+use super::wal::{self, Written};
+use super::{StoreError, json_line, number};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-/// Exports that are kept: the newest ones, so that a damaged one does not end it.
+/// Several exports are kept, in case the newest is corrupt.
 pub(crate) const KEPT: usize = 5;
 const PREFIX: &str = "export-";
 const UNFINISHED: &str = ".export-";
 const SUFFIX: &str = ".jsonl";
-/// The form of the file; another form gets another number.
-const FORM: u32 = 1;
+/// The format version.
+const FORMAT_VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -25,25 +25,22 @@ struct Header {
     unix_ms: i64,
 }
 
-/// Writes an export durably, then removes what it makes unnecessary.
+/// Writes an export durably, then deletes obsolete exports and WAL segments.
 pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> {
     let fail = |error: std::io::Error| StoreError::io("write an export in", folder, &error);
-    let encode = |error: serde_json::Error| StoreError::Encode {
-        key: PREFIX.to_owned(),
-        reason: error.to_string(),
-    };
+    let encode = |error: serde_json::Error| StoreError::encode(PREFIX, error);
     let temporary = tempfile::NamedTempFile::with_prefix_in(UNFINISHED, folder).map_err(fail)?;
     let mut out = BufWriter::new(temporary.as_file());
     let header = Header {
-        form: FORM,
+        form: FORMAT_VERSION,
         revision: records.revision,
         records: records.map.len(),
         unix_ms: crate::clock::unix_ms(),
     };
-    let text = line::encode(&header).map_err(encode)?;
+    let text = json_line::encode(&header).map_err(encode)?;
     out.write_all(text.as_bytes()).map_err(fail)?;
     for (key, record) in &records.map {
-        let text = line::of(|out| Written::write(out, key, Some(record)));
+        let text = json_line::of(|out| Written::write(out, key, Some(record)));
         text.and_then(|text| out.write_all(&text)).map_err(fail)?;
     }
     out.flush().map_err(fail)?;
@@ -57,12 +54,12 @@ pub(crate) fn write(folder: &Path, records: &Records) -> Result<(), StoreError> 
     prune(folder)
 }
 
-/// What a crash has left of one.
+/// Deletes the partial exports that a crash has left.
 pub(crate) fn remove_unfinished(folder: &Path) -> Result<(), StoreError> {
     remove_files(folder, |name| name.starts_with(UNFINISHED))
 }
 
-/// The newest export that is whole.
+/// Reads the newest intact export.
 pub(crate) fn newest(folder: &Path) -> Result<Option<Records>, StoreError> {
     for (_, path) in list(folder)?.into_iter().rev() {
         if let Some(records) = read(&path)? {
@@ -77,7 +74,7 @@ pub(crate) fn list(folder: &Path) -> Result<Vec<(Revision, PathBuf)>, StoreError
     numbered(folder, PREFIX, SUFFIX)
 }
 
-/// None if it is damaged.
+/// Returns `None` if the export is corrupt.
 fn read(path: &Path) -> Result<Option<Records>, StoreError> {
     let fail = |error: std::io::Error| StoreError::io("read", path, &error);
     let mut reader = BufReader::new(File::open(path).map_err(fail)?);
@@ -86,15 +83,15 @@ fn read(path: &Path) -> Result<Option<Records>, StoreError> {
         text.clear();
         match reader.read_line(&mut text) {
             Ok(_) => Ok(text.clone()),
-            // Not text: an empty line is as damaged.
+            // Treat invalid UTF-8 as an empty line, which fails to decode.
             Err(error) if error.kind() == ErrorKind::InvalidData => Ok(String::new()),
             Err(error) => Err(fail(error)),
         }
     };
-    let Some(header) = line::decode::<Header>(&next()?) else {
+    let Some(header) = json_line::decode::<Header>(&next()?) else {
         return Ok(None);
     };
-    if header.form != FORM {
+    if header.form != FORMAT_VERSION {
         return Ok(None);
     }
     let mut records = Records {
@@ -102,7 +99,7 @@ fn read(path: &Path) -> Result<Option<Records>, StoreError> {
         ..Records::default()
     };
     for _ in 0..header.records {
-        let Some(written) = line::decode::<Written>(&next()?) else {
+        let Some(written) = json_line::decode::<Written>(&next()?) else {
             return Ok(None);
         };
         written.apply(&mut records);
@@ -111,16 +108,16 @@ fn read(path: &Path) -> Result<Option<Records>, StoreError> {
     Ok(whole.then_some(records))
 }
 
-/// Keeps the newest exports, and the tails that lead on from the oldest of them.
+/// Keeps the newest exports, and the WAL segments that continue from the oldest of them.
 fn prune(folder: &Path) -> Result<(), StoreError> {
     let exports = list(folder)?;
     let (old, kept) = exports.split_at(exports.len().saturating_sub(KEPT));
     let Some((oldest, _)) = kept.first() else {
         return Ok(());
     };
-    let tails = tail::list(folder)?;
-    // A tail ends where the next one starts.
-    let done = tails.windows(2).filter(|pair| pair[1].0 <= *oldest);
+    let segments = wal::list(folder)?;
+    // A segment ends where the next one starts.
+    let done = segments.windows(2).filter(|pair| pair[1].0 <= *oldest);
     let done = done.map(|pair| &pair[0].1);
     for path in old.iter().map(|(_, path)| path).chain(done) {
         fs::remove_file(path).map_err(|error| StoreError::io("remove", path, &error))?;
@@ -128,7 +125,7 @@ fn prune(folder: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Files "<prefix><number><suffix>", lowest number first.
+/// Lists the files named "<prefix><number><suffix>" in ascending order.
 pub(crate) fn numbered(
     folder: &Path,
     prefix: &str,

@@ -1,4 +1,4 @@
-//! Typed keys. A key is "kind/part/part"; numbers are zero-padded, so that keys sort as what they mean.
+//! Typed keys of the form "kind/part/part". Numbers are zero-padded, so that keys sort numerically.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -14,11 +14,11 @@ pub enum Kind {
     History,
     Meta,
     Node,
-    /// Node name -> node id, for as long as the node is not revoked.
+    /// Maps a node name to its ID until the node is revoked.
     NodeName,
     Operation,
     Order,
-    /// The one membership change of a cluster.
+    /// A cluster's membership lock.
     Slot,
     Token,
     User,
@@ -144,13 +144,13 @@ impl Prefix {
         &self.0
     }
 
-    /// What a key adds to this prefix, as it was given to [`Key::new`].
+    /// The unescaped suffix of a key after this prefix.
     pub(crate) fn rest(&self, key: &str) -> String {
         unescape(key.strip_prefix(&self.0).unwrap_or(key))
     }
 }
 
-/// Sorts as text in the order of the numbers.
+/// Pads a number so that text order equals numeric order.
 pub fn number(value: u64) -> String {
     format!("{value:020}")
 }
@@ -186,14 +186,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_cannot_reach_into_each_other() {
+    fn separators_in_parts_are_escaped() {
         assert_ne!(Key::order("a/b", "c"), Key::order("a", "b/c"));
         assert_eq!(Key::user("../x").as_str(), "user/..%2fx");
         assert_eq!(Key::user("ü").as_str(), "user/%c3%bc");
     }
 
     #[test]
-    fn the_rest_is_what_was_given() {
+    fn key_suffixes_round_trip() {
         for part in ["plain", "a/b", "50%", "%2f", "ü"] {
             let key = Key::order("op", part);
             let rest = Prefix::under(Kind::Order, &["op"]).rest(key.as_str());

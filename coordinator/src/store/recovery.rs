@@ -1,18 +1,19 @@
-//! Opening the store: the database and what the tail adds to it if they are whole, otherwise one made anew from the newest export and the tail.
+//! Opens the store. If the database and the WAL are intact, the WAL is replayed. Otherwise the database is rebuilt from the newest export
+//! and the WAL.
 
 use super::disk::{Disk, check_space, sync_folder, wait_for_release};
 use super::lock::Lock;
 use super::record::{Records, Revision};
-use super::{StoreError, export, tail};
+use super::{StoreError, export, wal};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// Revisions that are skipped after a restore: numbers given out by what was lost are not given out again.
+/// The number of revisions skipped after a restore, so that the revisions of lost commits are not reused.
 pub(crate) const GAP: u64 = 1_000_000;
 const DAMAGED: &str = "db.damaged-";
-/// In a damaged folder that was moved aside: what had happened.
+/// The file in a moved-aside database directory that describes the corruption.
 const NOTE: &str = "quorate-note.txt";
 
 pub(crate) struct Opened {
@@ -22,13 +23,18 @@ pub(crate) struct Opened {
     pub notices: Vec<String>,
 }
 
-/// Where the parts lie.
+/// The paths in the store's directory.
 #[derive(Clone, Debug)]
-pub(crate) struct Places {
+pub(crate) struct Paths {
     pub folder: PathBuf,
 }
 
-impl Places {
+impl Paths {
+    pub fn new(folder: &Path) -> Self {
+        let folder = folder.to_owned();
+        Paths { folder }
+    }
+
     pub fn database(&self) -> PathBuf {
         self.folder.join("db")
     }
@@ -42,66 +48,66 @@ impl Places {
     }
 }
 
-pub(crate) fn open(places: &Places) -> Result<Opened, StoreError> {
-    for folder in [&places.folder, &places.exports()] {
+pub(crate) fn open(paths: &Paths) -> Result<Opened, StoreError> {
+    for folder in [&paths.folder, &paths.exports()] {
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(folder)
             .map_err(|error| StoreError::io("create", folder, &error))?;
     }
-    let lock = Lock::take(&places.folder)?;
-    export::remove_unfinished(&places.exports())?;
-    remove_import(places)?;
-    let (disk, records) = match attempt(places)? {
-        Attempt::Whole(disk, records) => (compacted(places, disk, &records)?, records),
+    let lock = Lock::take(&paths.folder)?;
+    export::remove_unfinished(&paths.exports())?;
+    remove_import(paths)?;
+    let (disk, records) = match attempt(paths)? {
+        Attempt::Whole(disk, records) => (compacted(paths, disk, &records)?, records),
         Attempt::Damaged(reason, salvaged) => {
-            restore(places, &reason, salvaged)?;
-            Disk::open(&places.database())?
+            restore(paths, &reason, salvaged)?;
+            Disk::open(&paths.database())?
         }
     };
     Ok(Opened {
         disk,
         records,
         lock,
-        notices: notices(&places.folder)?,
+        notices: notices(&paths.folder)?,
     })
 }
 
 enum Attempt {
     Whole(Disk, Records),
-    /// Why, and what could be read all the same.
+    /// The reason, and the records that could be salvaged.
     Damaged(String, Option<Records>),
 }
 
-fn attempt(places: &Places) -> Result<Attempt, StoreError> {
-    let exports = places.exports();
+fn attempt(paths: &Paths) -> Result<Attempt, StoreError> {
+    let exports = paths.exports();
     let exported = export::list(&exports)?.last().map(|(at, _)| *at);
-    if !places.database().exists() {
-        // Also what a crash in the middle of a restore leaves.
-        if exported.is_some() || !tail::list(&exports)?.is_empty() {
-            return Ok(Attempt::Damaged("the database is gone".to_owned(), None));
+    if !paths.database().exists() {
+        // A crash during a restore also leaves this state.
+        if exported.is_some() || !wal::list(&exports)?.is_empty() {
+            return Ok(Attempt::Damaged("the database is missing".to_owned(), None));
         }
-        import(places, &Records::default())?;
-        rename(&places.import(), &places.database())?;
-        sync_folder(&places.folder)?;
+        import(paths, &Records::default())?;
+        rename(&paths.import(), &paths.database())?;
+        sync_folder(&paths.folder)?;
     }
-    let (mut disk, mut records) = match Disk::open(&places.database()) {
+    let (mut disk, mut records) = match Disk::open(&paths.database()) {
         Ok(opened) => opened,
         Err(StoreError::Corrupt(reason)) => return Ok(Attempt::Damaged(reason, None)),
         Err(other) => return Err(other),
     };
-    let sequel = tail::after(&exports, records.revision)?;
-    let (reached, promised) = (sequel.reached, sequel.promised.max(disk.target()));
+    let replay = wal::after(&exports, records.revision)?;
+    let (reached, committed) = (replay.reached, replay.committed.max(disk.target()));
     let is_consistent = reached >= disk.target();
     let caught_up = match exported.filter(|at| records.revision < *at) {
         Some(exported) => Err(behind(records.revision, exported)),
-        None if reached < promised => Err(behind(reached, promised)),
-        // What a killed process wrote last is relied on from here.
+        None if reached < committed => Err(behind(reached, committed)),
+        // A killed process may not have synced its last write, which is relied on from now on.
         None if reached == records.revision => disk.sync(),
-        None => disk.write(&records, &sequel.writes, reached),
+        None => disk.write(&records, &replay.writes, reached),
     };
-    records.advance(sequel.writes, reached);
+    records.advance(replay.writes, reached);
     match caught_up {
         Ok(()) => Ok(Attempt::Whole(disk, records)),
         Err(StoreError::Corrupt(reason)) => {
@@ -112,25 +118,21 @@ fn attempt(places: &Places) -> Result<Attempt, StoreError> {
     }
 }
 
-/// sled uses again what was freed, but its file stays about as large as it ever was. Where this fails, the old one does as well.
-pub(super) fn compacted(
-    places: &Places,
-    disk: Disk,
-    records: &Records,
-) -> Result<Disk, StoreError> {
-    if !disk.is_mostly_empty(records) || check_space(&places.folder).is_err() {
+/// sled reuses freed space but never shrinks its file, so this rewrites the database. If that fails, the old one stays in use.
+pub(super) fn compacted(paths: &Paths, disk: Disk, records: &Records) -> Result<Disk, StoreError> {
+    if !disk.is_mostly_empty(records) || check_space(&paths.folder).is_err() {
         return Ok(disk);
     }
     disk.close()?;
-    let (new, old) = (places.import(), places.database());
-    let exchanged = import(places, records).and_then(|()| {
+    let (new, old) = (paths.import(), paths.database());
+    let exchanged = import(paths, records).and_then(|()| {
         wait_for_release(&old)?;
         wait_for_release(&new)?;
         renameat2(AT_FDCWD, &new, AT_FDCWD, &old, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| StoreError::io("exchange", &old, &errno.into()))
     });
-    sync_folder(&places.folder)?;
-    if let Err(error) = exchanged.and(remove_import(places)) {
+    sync_folder(&paths.folder)?;
+    if let Err(error) = exchanged.and(remove_import(paths)) {
         tracing::warn!(%error, "the database was not compacted");
     }
     Disk::open_known(&old)
@@ -143,26 +145,26 @@ pub(super) fn behind(found: Revision, committed: Revision) -> StoreError {
     ))
 }
 
-/// Makes the new database beside the old one and then exchanges them, so that a crash at any point loses nothing.
-fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(), StoreError> {
-    let copies = salvaged.into_iter().chain(backup(&places.exports())?);
+/// Builds the new database beside the old one and then swaps them, so that a crash at any point loses nothing.
+fn restore(paths: &Paths, reason: &str, salvaged: Option<Records>) -> Result<(), StoreError> {
+    let copies = salvaged.into_iter().chain(backup(&paths.exports())?);
     let Some(mut records) = copies.max_by_key(|it| it.revision) else {
         return Err(StoreError::Corrupt(format!(
             "{}: {reason}; there is no export to restore from",
-            places.database().display()
+            paths.database().display()
         )));
     };
     let restored = records.revision;
-    let exported = export::list(&places.exports())?.pop().unwrap_or_default().0;
-    let highest = tail::after(&places.exports(), restored)?
-        .promised
+    let exported = export::list(&paths.exports())?.pop().unwrap_or_default().0;
+    let highest = wal::after(&paths.exports(), restored)?
+        .committed
         .max(exported);
     records.revision = Revision(highest.0.saturating_add(GAP));
-    // No tail leads across the gap.
-    export::write(&places.exports(), &records)?;
-    import(places, &records)?;
-    let database = places.database();
-    let aside = places
+    // No WAL segment spans the revision gap, so an export is needed.
+    export::write(&paths.exports(), &records)?;
+    import(paths, &records)?;
+    let database = paths.database();
+    let aside = paths
         .folder
         .join(format!("{DAMAGED}{}", crate::clock::unix_ms()));
     if database.exists() {
@@ -173,18 +175,16 @@ fn restore(places: &Places, reason: &str, salvaged: Option<Records>) -> Result<(
     let note = format!("{reason}; restored to revision {}", restored.0);
     let path = aside.join(NOTE);
     fs::write(&path, &note).map_err(|error| StoreError::io("write", &path, &error))?;
-    rename(&places.import(), &database)?;
-    sync_folder(&places.folder)?;
+    rename(&paths.import(), &database)?;
+    sync_folder(&paths.folder)?;
     tracing::error!(%note, aside = %aside.display(), "the store was damaged and has been restored");
     Ok(())
 }
 
-/// A store of these records in a folder that does not exist yet.
-pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreError> {
-    let parent = places.folder.parent().unwrap_or(Path::new("/"));
-    let making = Places {
-        folder: places.folder.with_extension("new"),
-    };
+/// Creates a store with these records in a directory that does not exist yet.
+pub(crate) fn create(paths: &Paths, mut records: Records) -> Result<(), StoreError> {
+    let parent = paths.folder.parent().unwrap_or(Path::new("/"));
+    let making = Paths::new(&paths.folder.with_extension("new"));
     if making.folder.exists() {
         fs::remove_dir_all(&making.folder)
             .map_err(|error| StoreError::io("remove", &making.folder, &error))?;
@@ -196,17 +196,17 @@ pub(crate) fn create(places: &Places, mut records: Records) -> Result<(), StoreE
     records.revision = Revision(records.revision.0.saturating_add(GAP));
     Disk::create(&making.database(), &records)?;
     sync_folder(&making.folder)?;
-    rename(&making.folder, &places.folder)?;
+    rename(&making.folder, &paths.folder)?;
     sync_folder(parent)
 }
 
-/// A database beside the place where it belongs.
-fn import(places: &Places, records: &Records) -> Result<(), StoreError> {
-    Disk::create(&places.import(), records)
+/// Creates a database at the temporary import path.
+fn import(paths: &Paths, records: &Records) -> Result<(), StoreError> {
+    Disk::create(&paths.import(), records)
 }
 
-fn remove_import(places: &Places) -> Result<(), StoreError> {
-    let folder = places.import();
+fn remove_import(paths: &Paths) -> Result<(), StoreError> {
+    let folder = paths.import();
     if folder.exists() {
         fs::remove_dir_all(&folder).map_err(|error| StoreError::io("remove", &folder, &error))?;
     }
@@ -217,17 +217,17 @@ fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
     fs::rename(from, to).map_err(|error| StoreError::io("rename", from, &error))
 }
 
-/// The newest whole export, continued by the tails. Without any export the tails alone do, if they start at nothing.
+/// The newest intact export with the WAL replayed on it. Without an export, a WAL that starts at revision 0 is enough.
 fn backup(exports: &Path) -> Result<Option<Records>, StoreError> {
     let exported = export::newest(exports)?;
     let has_export = exported.is_some();
     let mut records = exported.unwrap_or_default();
-    let sequel = tail::after(exports, records.revision)?;
-    records.advance(sequel.writes, sequel.reached);
+    let replay = wal::after(exports, records.revision)?;
+    records.advance(replay.writes, replay.reached);
     Ok((has_export || records.revision > Revision::default()).then_some(records))
 }
 
-/// One for each damaged database that still lies there: looking at it and removing it ends the notice.
+/// Returns a notice for each corrupt database that was moved aside. Deleting the directory clears the notice.
 fn notices(folder: &Path) -> Result<Vec<String>, StoreError> {
     let fail = |error: std::io::Error| StoreError::io("list", folder, &error);
     let mut notices = Vec::new();
@@ -237,8 +237,7 @@ fn notices(folder: &Path) -> Result<Vec<String>, StoreError> {
         if name.is_some_and(|name| name.starts_with(DAMAGED)) {
             let note = fs::read_to_string(path.join(NOTE));
             notices.push(format!(
-                "the coordinator's store was damaged: {}. Check `quorate status` of every cluster; the damaged copy is \
-                 {}, remove it to end this notice",
+                "the coordinator's store was damaged: {}. Check `quorate status` of every cluster, then delete the damaged copy {} to clear this notice",
                 note.unwrap_or_else(|_| "restored from an export".to_owned()),
                 path.display()
             ));

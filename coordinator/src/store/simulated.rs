@@ -1,7 +1,7 @@
-//! A disk for simulations: in memory, outliving the coordinators that write to it, taking its time, and cut off by crashes.
+//! An in-memory disk for simulations. It outlives the coordinators that write to it, has latency, and loses writes in crashes.
 //!
-//! The queue, the groups and the conditions are those of every store; only the thread is a task here, so that a schedule runs in
-//! virtual time and follows from its seed.
+//! The queue, group commits and conditions are the real ones. Only the writer is a task instead of a thread, so that a simulation runs in
+//! virtual time and is determined by its seed.
 
 use super::record::{Records, Revision, Writes};
 use super::transaction::Change;
@@ -12,17 +12,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Which half of a write: a crash in the first one loses it, in the second one it is durable and nobody was told.
+/// The phase of a write. A crash in the first loses the write; after a crash in the second it is durable but unacknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Half {
     ToDisk,
     ToCaller,
 }
 
-/// Keys and their new records; none: removed.
+/// Keys and their new values. `None` is a deletion.
 pub type Written<'a> = [(&'a str, Option<&'a [u8]>)];
 
-/// How long one half of a write takes, by what it is about.
+/// Returns the duration of one phase of a write.
 pub type Latency = Box<dyn Fn(Half, &Written<'_>) -> Duration + Send + Sync>;
 
 pub struct SimulatedDisk {
@@ -32,10 +32,10 @@ pub struct SimulatedDisk {
 
 #[derive(Default)]
 struct State {
-    /// What is durable.
+    /// The durable records.
     records: Records,
-    /// Coordinators that opened it so far; only the last one's writes arrive.
-    lives: u64,
+    /// Counts opens and crashes. Only the latest coordinator's writes succeed.
+    generation: u64,
 }
 
 impl SimulatedDisk {
@@ -46,18 +46,18 @@ impl SimulatedDisk {
         })
     }
 
-    /// The coordinator has died: what it has under way is lost, unless it is durable already.
+    /// Simulates a coordinator crash, which loses the writes that are not durable yet.
     pub fn crash(&self) {
-        self.lock().lives += 1;
+        self.lock().generation += 1;
     }
 
-    /// What is durable on the other one now, as a backup takes it.
+    /// Copies the other disk's durable records, as a backup and restore would.
     pub fn take_over(&self, other: &SimulatedDisk) {
         let records = other.lock().records.clone();
         self.lock().records = records;
     }
 
-    /// All durable records, for whoever checks them.
+    /// All durable records.
     pub fn contents(&self) -> Vec<(String, Vec<u8>)> {
         let state = self.lock();
         let records = state.records.map.iter();
@@ -78,8 +78,8 @@ impl SimulatedDisk {
 
     pub(super) fn open(&self) -> (u64, Records) {
         let mut state = self.lock();
-        state.lives += 1;
-        (state.lives, state.records.clone())
+        state.generation += 1;
+        (state.generation, state.records.clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -87,14 +87,14 @@ impl SimulatedDisk {
     }
 }
 
-struct Life {
+struct SimulatedBackend {
     disk: Arc<SimulatedDisk>,
     number: u64,
     last: Writes,
 }
 
-impl Life {
-    fn asked(&self, job: &Job) -> Duration {
+impl SimulatedBackend {
+    fn write_latency(&self, job: &Job) -> Duration {
         let changes = match job {
             Job::Commit(transaction, _) => transaction.changes.as_slice(),
             Job::Close => &[],
@@ -107,7 +107,7 @@ impl Life {
         (self.disk.latency)(Half::ToDisk, &written.collect::<Vec<_>>())
     }
 
-    fn durable(&mut self) -> Duration {
+    fn ack_latency(&mut self) -> Duration {
         let last = std::mem::take(&mut self.last);
         let written = last.iter().map(|(key, record)| {
             let value = record.as_ref().map(|it| it.value.as_slice());
@@ -117,7 +117,7 @@ impl Life {
     }
 }
 
-impl Backend for Life {
+impl Backend for SimulatedBackend {
     fn write(
         &mut self,
         _: &Records,
@@ -125,7 +125,7 @@ impl Backend for Life {
         revision: Revision,
     ) -> Result<(), StoreError> {
         let mut state = self.disk.lock();
-        if state.lives != self.number {
+        if state.generation != self.number {
             return Err(StoreError::Closed);
         }
         state.records.advance(writes.clone(), revision);
@@ -135,23 +135,23 @@ impl Backend for Life {
     }
 }
 
-/// The writer as a task.
+/// Runs the writer as a task.
 pub(super) async fn run(
     disk: Arc<SimulatedDisk>,
     number: u64,
     shared: Arc<Shared>,
     mut jobs: mpsc::Receiver<Job>,
 ) {
-    let mut life = Life {
+    let mut backend = SimulatedBackend {
         disk,
         number,
         last: Writes::new(),
     };
     while let Some(first) = jobs.recv().await {
-        tokio::time::sleep(life.asked(&first)).await;
+        tokio::time::sleep(backend.write_latency(&first)).await;
         let (group, close) = collect(first, &mut jobs);
-        let answers = commit(&mut life, &shared, group);
-        tokio::time::sleep(life.durable()).await;
+        let answers = commit(&mut backend, &shared, group);
+        tokio::time::sleep(backend.ack_latency()).await;
         answer_all(answers);
         if close {
             return;

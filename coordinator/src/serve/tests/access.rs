@@ -1,12 +1,12 @@
-//! Who gets in, and who does not.
+//! Tests of authentication and authorization.
 
-use super::bench::*;
+use super::harness::*;
 use crate::server::problem;
 use quorate_pki::{
     Authority, Identity, KeyRequest, Leaf, Role, TlsMaterial, Usage, anonymous_client_config,
     client_config,
 };
-use quorate_proto::v1::operator_client::OperatorClient;
+
 use quorate_proto::v1::*;
 use std::time::{Duration, SystemTime};
 use tokio::io::AsyncReadExt;
@@ -14,17 +14,14 @@ use tokio::net::TcpStream;
 use tonic::Code;
 
 #[tokio::test]
-async fn roles_are_kept_apart_on_the_wire() {
-    let bench = Bench::new().await;
-    let viewer = bench.user("eve", "viewer").await;
-    let operator = bench.user("otto", "operator").await;
-    let node = bench.node("n1").await;
+async fn roles_are_enforced() {
+    let env = TestEnv::new().await;
+    let viewer = env.user("eve", "viewer").await;
+    let operator = env.user("otto", "operator").await;
+    let node = env.node("n1").await;
 
-    let mut client = bench.operator(&viewer).await;
-    client
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap();
+    let mut client = env.operator(&viewer).await;
+    list_nodes(&mut client).await.unwrap();
     let refused = client
         .create_token(CreateTokenRequest::default())
         .await
@@ -37,7 +34,7 @@ async fn roles_are_kept_apart_on_the_wire() {
     );
     assert!(shown.what.contains("viewer/eve"));
 
-    let mut client = bench.operator(&operator).await;
+    let mut client = env.operator(&operator).await;
     client
         .create_token(CreateTokenRequest::default())
         .await
@@ -48,14 +45,11 @@ async fn roles_are_kept_apart_on_the_wire() {
         .unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
 
-    let mut client = bench.operator(&node.material).await;
-    let refused = client
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap_err();
+    let mut client = env.operator(&node.material).await;
+    let refused = list_nodes(&mut client).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     let mut admin_as_agent = TestNode {
-        material: bench.admin.clone(),
+        material: env.admin.clone(),
         ..node
     }
     .client()
@@ -68,25 +62,15 @@ async fn roles_are_kept_apart_on_the_wire() {
     assert_eq!(refused.code(), Code::PermissionDenied);
 }
 
-async fn is_let_in(bench: &Bench, config: rustls::ClientConfig) -> bool {
-    match dial(bench.daemon.session_address, config).await {
-        Ok(channel) => OperatorClient::new(channel)
-            .list_nodes(ListNodesRequest::default())
-            .await
-            .is_ok(),
-        Err(_) => false,
-    }
-}
-
 #[tokio::test]
-async fn only_certificates_of_this_authority_with_an_identity_count() {
-    let bench = Bench::new().await;
-    let ca_pem = bench.daemon.parts.authority.ca_pem().to_owned();
-    assert!(is_let_in(&bench, client_config(&bench.admin).unwrap()).await);
-    assert!(!is_let_in(&bench, anonymous_client_config(&ca_pem).unwrap()).await);
+async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
+    let env = TestEnv::new().await;
+    let ca_pem = env.daemon.parts.auth.ca_pem().to_owned();
+    assert!(env.accepts(client_config(&env.admin).unwrap()).await);
+    assert!(!env.accepts(anonymous_client_config(&ca_pem).unwrap()).await);
 
     let now = SystemTime::now();
-    let own_key = std::fs::read_to_string(bench.state().join("ca/ca.key")).unwrap();
+    let own_key = std::fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
     let ours = Authority::load(&ca_pem, &own_key).unwrap();
     let foreign = Authority::create("other", Duration::from_secs(3600), now).unwrap();
     let admin = Identity::new(Role::Admin, "root").unwrap();
@@ -115,7 +99,7 @@ async fn only_certificates_of_this_authority_with_an_identity_count() {
         (&ours, &leaf, long_ago, false),
     ];
     for (at, (ca, leaf, when, expected)) in cases.into_iter().enumerate() {
-        // The test's own CA began to be valid at init: an earlier date fails in making, which is as good.
+        // The CA is valid only since init, so issuing with an earlier date may fail. That counts as a rejection.
         let Ok(made) = ca.issue(leaf, when) else {
             assert!(!expected);
             continue;
@@ -126,7 +110,7 @@ async fn only_certificates_of_this_authority_with_an_identity_count() {
             ca_bundle_pem: ca_pem.clone(),
         };
         assert_eq!(
-            is_let_in(&bench, client_config(&material).unwrap()).await,
+            env.accepts(client_config(&material).unwrap()).await,
             expected,
             "case {at}"
         );
@@ -134,43 +118,39 @@ async fn only_certificates_of_this_authority_with_an_identity_count() {
 }
 
 #[tokio::test]
-async fn a_revoked_user_is_out_at_once_and_for_good() {
-    let bench = Bench::new().await;
-    let eve = bench.user("eve", "viewer").await;
-    let mut open = bench.operator(&eve).await;
-    open.list_nodes(ListNodesRequest::default()).await.unwrap();
-    let mut admin = bench.operator(&bench.admin).await;
+async fn a_revoked_user_is_rejected_immediately_and_after_a_restart() {
+    let env = TestEnv::new().await;
+    let eve = env.user("eve", "viewer").await;
+    let mut open = env.operator(&eve).await;
+    list_nodes(&mut open).await.unwrap();
+    let mut admin = env.operator(&env.admin).await;
     admin
         .revoke_user(RevokeUserRequest {
             name: "eve".to_owned(),
         })
         .await
         .unwrap();
-    let refused = open
-        .list_nodes(ListNodesRequest::default())
-        .await
-        .unwrap_err();
+    let refused = list_nodes(&mut open).await.unwrap_err();
     assert_eq!(
         (refused.code(), problem(&refused).code.as_str()),
         (Code::Unauthenticated, "unauthenticated-revoked")
     );
-    assert!(!is_let_in(&bench, client_config(&eve).unwrap()).await);
-    let bench = bench.restart().await;
-    assert!(!is_let_in(&bench, client_config(&eve).unwrap()).await);
-    assert!(is_let_in(&bench, client_config(&bench.admin).unwrap()).await);
+    assert!(!env.accepts(client_config(&eve).unwrap()).await);
+    let env = env.restart().await;
+    assert!(!env.accepts(client_config(&eve).unwrap()).await);
+    assert!(env.accepts(client_config(&env.admin).unwrap()).await);
 }
 
 #[tokio::test]
-async fn a_refused_enrolment_says_why_and_is_audited() {
-    let bench = Bench::new().await;
-    let token = bench.token("n1").await;
+async fn a_denied_enrollment_gives_the_reason_and_is_audited() {
+    let env = TestEnv::new().await;
+    let token = env.token("n1").await;
     let key = KeyRequest::generate().unwrap();
-    bench
-        .enroll(&token, enroll_request(&token, "n1", &key))
+    env.enroll(&token, enroll_request(&token, "n1", &key))
         .await
         .unwrap();
     let other = KeyRequest::generate().unwrap();
-    let refused = bench
+    let refused = env
         .enroll(&token, enroll_request(&token, "n1", &other))
         .await
         .unwrap_err();
@@ -178,19 +158,10 @@ async fn a_refused_enrolment_says_why_and_is_audited() {
     assert_eq!(problem(&refused).code, "denied-token-used");
     let mut large = enroll_request(&token, "n1", &key);
     large.csr_pem = "x".repeat(20_000);
-    let refused = bench.enroll(&token, large).await.unwrap_err();
+    let refused = env.enroll(&token, large).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange);
-    let mut admin = bench.operator(&bench.admin).await;
-    let audit = admin
-        .list_audit(ListAuditRequest { limit: 10 })
-        .await
-        .unwrap()
-        .into_inner();
-    let newest: Vec<_> = audit
-        .entries
-        .iter()
-        .map(|entry| entry.what.as_str())
-        .collect();
+    let audit = env.audit().await;
+    let newest: Vec<_> = audit.iter().map(|entry| entry.what.as_str()).collect();
     assert_eq!(
         newest,
         ["enroll-refused", "enroll", "create-token", "create-user"]
@@ -199,25 +170,12 @@ async fn a_refused_enrolment_says_why_and_is_audited() {
 }
 
 #[tokio::test]
-async fn a_silent_connection_holds_up_nobody_and_is_closed() {
-    let bench = Bench::new().await;
-    let mut silent = TcpStream::connect(bench.daemon.session_address)
+async fn a_silent_connection_blocks_nobody_and_is_closed() {
+    let env = TestEnv::new().await;
+    let mut silent = TcpStream::connect(env.daemon.session_address)
         .await
         .unwrap();
-    bench.listed_none().await;
+    assert!(env.nodes().await.is_empty());
     let closed = tokio::time::timeout(Duration::from_secs(12), silent.read(&mut [0; 16])).await;
     assert!(matches!(closed, Ok(Ok(0) | Err(_))), "still open");
-}
-
-impl Bench {
-    async fn listed_none(&self) {
-        let mut admin = self.operator(&self.admin).await;
-        let nodes = admin
-            .list_nodes(ListNodesRequest::default())
-            .await
-            .unwrap()
-            .into_inner()
-            .nodes;
-        assert!(nodes.is_empty());
-    }
 }

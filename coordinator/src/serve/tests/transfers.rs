@@ -1,11 +1,11 @@
-//! Artifacts from an operator to a node.
+//! Tests of artifact uploads and downloads.
 
-use super::bench::*;
+use super::harness::*;
+use crate::artifacts::tests::header_of;
 use crate::server::problem;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::*;
-use sha2::{Digest, Sha256};
 use tonic::Code;
 
 fn content() -> Vec<u8> {
@@ -16,52 +16,24 @@ fn content() -> Vec<u8> {
 
 fn header(content: &[u8]) -> ArtifactRef {
     ArtifactRef {
-        digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
         name: "images.tar".to_owned(),
-        size: content.len() as u64,
         kind: ArtifactKind::Image as i32,
         images: vec!["registry.k8s.io/pause:3.10".to_owned()],
-        ..ArtifactRef::default()
+        ..header_of(content)
     }
-}
-
-async fn add(
-    bench: &Bench,
-    header: ArtifactRef,
-    content: &[u8],
-) -> Result<AddArtifactResponse, tonic::Status> {
-    let mut parts = vec![AddArtifactRequest {
-        part: Some(Part::Header(header)),
-    }];
-    for chunk in content.chunks(100_000) {
-        parts.push(AddArtifactRequest {
-            part: Some(Part::Data(chunk.to_vec())),
-        });
-    }
-    let mut operator = bench.operator(&bench.admin).await;
-    let answer = operator.add_artifact(tokio_stream::iter(parts)).await;
-    answer.map(tonic::Response::into_inner)
 }
 
 #[tokio::test]
-async fn what_was_added_is_fetched_from_any_offset() {
-    let bench = Bench::new().await;
+async fn an_upload_can_be_downloaded_from_any_offset() {
+    let env = TestEnv::new().await;
     let content = content();
     let header = header(&content);
     let digest = header.digest.clone();
-    assert!(
-        !add(&bench, header.clone(), &content)
-            .await
-            .unwrap()
-            .already_there
-    );
-    assert!(
-        add(&bench, header.clone(), &content)
-            .await
-            .unwrap()
-            .already_there
-    );
-    let mut admin = bench.operator(&bench.admin).await;
+    for already_there in [false, true] {
+        let added = env.upload(header.clone(), &content).await.unwrap();
+        assert_eq!(added.already_there, already_there);
+    }
+    let mut admin = env.operator(&env.admin).await;
     let listed = admin
         .list_artifacts(ListArtifactsRequest {})
         .await
@@ -76,7 +48,7 @@ async fn what_was_added_is_fetched_from_any_offset() {
         }]
     );
 
-    let node = bench.node("n1").await;
+    let node = env.node("n1").await;
     let mut client = node.client().await.unwrap();
     for offset in [0, 5, ARTIFACT_CHUNK_BYTES, content.len()] {
         let request = FetchArtifactRequest {
@@ -93,9 +65,9 @@ async fn what_was_added_is_fetched_from_any_offset() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said_so() {
-    let bench = Bench::new().await;
-    let node = bench.node("n1").await;
+async fn unknown_digests_are_not_found() {
+    let env = TestEnv::new().await;
+    let node = env.node("n1").await;
     let mut client = node.client().await.unwrap();
     for digest in ["sha256:../../ca/ca.key", "", &header(b"x").digest] {
         let request = FetchArtifactRequest {
@@ -109,14 +81,12 @@ async fn what_is_not_there_is_said_so() {
 
 #[tokio::test]
 async fn a_wrong_upload_is_refused() {
-    let bench = Bench::new().await;
+    let env = TestEnv::new().await;
     let content = content();
-    let refused = add(&bench, header(b"other"), &content).await.unwrap_err();
+    let refused = env.upload(header(b"other"), &content).await.unwrap_err();
     assert_eq!(problem(&refused).code, "invalid-content");
-    let mut operator = bench.operator(&bench.admin).await;
-    let headless = AddArtifactRequest {
-        part: Some(Part::Data(content)),
-    };
+    let mut operator = env.operator(&env.admin).await;
+    let headless = upload_part(Part::Data(content));
     let refused = operator
         .add_artifact(tokio_stream::iter([headless]))
         .await

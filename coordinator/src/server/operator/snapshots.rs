@@ -1,6 +1,6 @@
-//! A snapshot's file for an admin: the node sends it to us, we send it on.
+//! Relays an etcd snapshot from a node to an admin.
 
-use crate::server::Parts;
+use crate::server::Components;
 use crate::server::status::to_status;
 use quorate_proto::v1::{ExportSnapshotRequest, FileChunk, Problem};
 use tokio_stream::wrappers::ReceiverStream;
@@ -9,7 +9,7 @@ use tonic::Status;
 pub type Chunks = ReceiverStream<Result<FileChunk, Status>>;
 
 pub async fn export(
-    parts: &Parts,
+    parts: &Components,
     who: &str,
     request: ExportSnapshotRequest,
 ) -> Result<Chunks, Problem> {
@@ -20,7 +20,7 @@ pub async fn export(
         let sending = engine.send_snapshot(&who, request, &transfer.id);
         let result = tokio::select! {
             result = sending => result,
-            // The operator left: nobody waits for the node any more.
+            // The operator has disconnected.
             () = sender.closed() => return,
         };
         if let Err(problem) = result {

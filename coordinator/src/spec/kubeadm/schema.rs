@@ -1,7 +1,7 @@
 //! Checks the names and types of a document's fields against `schema.txt`.
 //!
-//! kubeadm only warns about an unknown field and ignores it. Here it is a mistake if it resembles a known field or belongs elsewhere, and
-//! a warning otherwise, because a newer Kubernetes may have it.
+//! kubeadm only warns about an unknown field and ignores it. Here it is an error if it resembles a known field or belongs elsewhere, and a
+//! warning otherwise, because a newer Kubernetes may have it.
 
 use super::{Findings, minor, text};
 use quorate_proto::kubeadm::documents::Kind;
@@ -109,7 +109,7 @@ impl Walk<'_> {
         let certain = !self.newer || similar.is_some_and(|it| folded(it) == folded(name));
         let hint = match similar {
             Some(known) => Some(format!("did you mean {known}?")),
-            None => self.home(path, name),
+            None => self.suggest_location(path, name),
         };
         match hint {
             Some(hint) if certain => {
@@ -127,9 +127,9 @@ impl Walk<'_> {
         }
     }
 
-    /// Where a field belongs that is indented wrongly or stands in the wrong document.
-    fn home(&self, path: &str, name: &str) -> Option<String> {
-        let found = places(self.kind.name(), name);
+    /// Suggests the right location for a field that is indented wrongly or is in the wrong document.
+    fn suggest_location(&self, path: &str, name: &str) -> Option<String> {
+        let found = paths_of(self.kind.name(), name);
         if !found.is_empty() {
             return Some(format!("did you mean {}?", found.join(" or ")));
         }
@@ -155,7 +155,7 @@ impl Walk<'_> {
         }
     }
 
-    /// A value that resembles no known one passes: Kubernetes adds values too.
+    /// A value that resembles no known one is accepted, because Kubernetes adds new values.
     fn word(&mut self, path: &str, known: &str, word: &str) {
         if known.split('|').any(|it| it == word) {
             return;
@@ -169,13 +169,13 @@ impl Walk<'_> {
 }
 
 /// Paths of the fields with this name below a type, outside of lists.
-fn places(of: &str, name: &str) -> Vec<String> {
+fn paths_of(of: &str, name: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (field, of) in TYPES.get(of).into_iter().flatten() {
         if *field == name {
             found.push(name.to_owned());
         }
-        found.extend(places(of, name).iter().map(|below| child(field, below)));
+        found.extend(paths_of(of, name).iter().map(|below| child(field, below)));
     }
     found
 }
@@ -187,7 +187,7 @@ fn closest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a s
     let allowed = if name.len() < LONG { 1 } else { 2 };
     let near = known.filter_map(|known| {
         let other = folded(known);
-        // The distance costs the product of both lengths, and the name is the user's.
+        // The name is user input, and the cost of the distance is the product of both lengths.
         if name.len() > other.len() + allowed {
             return None;
         }
@@ -225,7 +225,7 @@ fn is_scalar_of(of: &str, value: &Value) -> bool {
     }
 }
 
-/// As Go reads it: numbers with units, such as `1h30m`, or `0`.
+/// Go's duration syntax: numbers with units, such as `1h30m`, or `0`.
 fn is_duration(text: &str) -> bool {
     const UNITS: [&str; 8] = ["ns", "us", "µs", "μs", "ms", "s", "m", "h"];
     let text = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -258,7 +258,7 @@ fn described(value: &Value) -> String {
     }
 }
 
-/// The right form, made from the user's own value where that is possible.
+/// An example of the correct form, built from the user's value where possible.
 fn example(of: &str, value: &Value) -> String {
     let of = of.trim_end_matches('!');
     let plain = (!value.is_array() && !value.is_object() && !value.is_null()).then(|| text(value));

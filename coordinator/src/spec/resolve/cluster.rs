@@ -1,14 +1,14 @@
-//! What all nodes of the cluster share.
+//! Resolves the cluster-wide settings: version, networking and certificate names.
 
 use super::documents::Document;
 use super::{Resolver, SpecNode};
 use crate::spec::address;
 use crate::spec::file::{DistributionField, Kubernetes};
-use crate::spec::kubeadm::decided;
+use crate::spec::kubeadm::managed;
 use crate::spec::subnets::{Subnets, has_address, is_subnets, overlap};
-use crate::spec::words::is_word;
+use crate::spec::syntax::is_word;
 use quorate_proto::token::is_dns_name;
-use quorate_proto::v1::{ClusterConfig, Distribution, Endpoint, Problem};
+use quorate_proto::v1::{ClusterConfig, Endpoint, Problem};
 use std::net::IpAddr;
 
 impl Resolver<'_> {
@@ -23,22 +23,19 @@ impl Resolver<'_> {
         self.check_kubernetes(kubernetes);
         let subnets = self.subnets(kubernetes, nodes, texts);
         self.place_networking_problems(documents);
-        let distribution = match self.file.distribution {
-            DistributionField::Kubeadm => Distribution::Kubeadm,
-            DistributionField::Etcd => Distribution::Etcd,
-        };
+
         let extra_names = self.file.certificate_names.clone();
         let mut names = Vec::new();
         for name in &extra_names {
             match address::parse_host(name) {
                 Ok(name) => names.push(name),
-                Err(error) => self.wrong("certificateNames", error),
+                Err(error) => self.report("certificateNames", error),
             }
         }
         ClusterConfig {
             id: String::new(),
             name: self.file.name.clone(),
-            distribution: distribution as i32,
+            distribution: self.distribution() as i32,
             version: self.version(),
             endpoint: Some(endpoint),
             extra_names: names,
@@ -65,19 +62,19 @@ impl Resolver<'_> {
         ] {
             let documents = documents.iter().map(|it| (it.kind, &it.value));
             let own = value.take().map(|it| it.replace(", ", ","));
-            *value = decided::networking(documents, field).or(own);
+            *value = managed::networking(documents, field).or(own);
         }
         kubernetes
     }
 
-    /// A wrong subnet or DNS domain that came from a ClusterConfiguration is reported there.
+    /// Points errors in a subnet or DNS domain at the ClusterConfiguration that set the value.
     fn place_networking_problems(&mut self, documents: &[Document]) {
         for problem in self.problems.iter_mut().chain(&mut self.findings.mistakes) {
             let Some(field) = problem.r#where.strip_prefix("cluster file, kubernetes.") else {
                 continue;
             };
             let sets_it = |it: &&Document| {
-                decided::networking(std::iter::once((it.kind, &it.value)), field).is_some()
+                managed::networking(std::iter::once((it.kind, &it.value)), field).is_some()
             };
             if let Some(Document { place, .. }) = documents.iter().rfind(sets_it) {
                 problem.r#where = format!("{place}, ClusterConfiguration networking.{field}");
@@ -85,7 +82,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// An etcd cluster of its own has neither pods nor services.
+    /// A standalone etcd cluster has no pods or services.
     fn subnets(
         &mut self,
         kubernetes: &Kubernetes,
@@ -100,7 +97,7 @@ impl Resolver<'_> {
         let subnets = Subnets::new(kubernetes, &addresses);
         let wrong = subnets.mismatch(&addresses);
         if let Some((field, what)) = wrong.or_else(|| subnets.odd_size(documents)) {
-            self.wrong(field, what);
+            self.report(field, what);
         }
         if kubeadm {
             self.check_overlaps(&subnets, nodes);
@@ -108,7 +105,7 @@ impl Resolver<'_> {
         subnets
     }
 
-    /// What preflight would refuse and the file alone shows. As there, `ignorePreflightErrors` can accept it.
+    /// Reports the preflight errors that are evident from the file alone. `ignorePreflightErrors` applies here too.
     fn check_overlaps(&mut self, subnets: &Subnets, nodes: &[SpecNode]) {
         let Subnets { pods, services } = subnets;
         let node_in = |subnet: &str| {
@@ -149,28 +146,28 @@ impl Resolver<'_> {
         ];
         for (field, text) in subnets {
             if let Some(text) = text.as_ref().filter(|text| !is_subnets(text)) {
-                self.wrong(field, format!("{text:?} is no subnet such as 10.244.0.0/16, nor one of each family with a comma between"));
+                self.report(field, format!("{text:?} is not a CIDR such as 10.244.0.0/16, or an IPv4 and an IPv6 CIDR separated by a comma"));
             }
         }
         if let Some(domain) = kubernetes.dns_domain.as_ref().filter(|d| !is_dns_name(d)) {
-            self.wrong(
+            self.report(
                 "kubernetes.dnsDomain",
-                format!("{domain:?} is no DNS name in lower case"),
+                format!("{domain:?} is not a lower-case DNS name"),
             );
         }
         if let Some(image) = &kubernetes.containerd.sandbox_image
             && !is_word(image, b"._-/:@")
         {
-            self.wrong(
+            self.report(
                 "kubernetes.containerd.sandboxImage",
-                format!("{image:?} is no image such as registry.k8s.io/pause:3.10"),
+                format!("{image:?} is not an image reference such as registry.k8s.io/pause:3.10"),
             );
         }
         for name in &self.file.ignore_preflight_errors {
             if !is_word(name, b"._-") {
-                self.wrong(
+                self.report(
                     "ignorePreflightErrors",
-                    format!("{name:?} is not the name of a check"),
+                    format!("{name:?} is not a valid preflight check name"),
                 );
             }
         }
@@ -179,23 +176,23 @@ impl Resolver<'_> {
     fn version(&mut self) -> String {
         let Some(version) = self.file.version.clone() else {
             if self.file.distribution == DistributionField::Kubeadm {
-                self.wrong(
+                self.report(
                     "version",
-                    "missing: the Kubernetes version, such as v1.33.13",
+                    "the Kubernetes version is required, such as v1.33.13",
                 );
             }
             return String::new();
         };
         if self.file.distribution == DistributionField::Etcd {
             if !is_word(&version, b".+~:-") {
-                self.wrong(
+                self.report(
                     "version",
                     format!("{version:?} is not a version such as 3.5.21"),
                 );
             }
             return version;
         }
-        // Rust's own reading of numbers takes a sign too.
+        // `parse` alone would also accept a sign.
         let number = |part: &str| {
             let digits = part.bytes().all(|b| b.is_ascii_digit());
             digits.then(|| part.parse::<u32>().ok()).flatten()
@@ -208,13 +205,13 @@ impl Resolver<'_> {
             .collect();
         match numbers.as_slice() {
             [Some(1), Some(minor), Some(_)] if *minor >= 31 => {}
-            [Some(1), Some(_), Some(_)] => self.wrong(
+            [Some(1), Some(_), Some(_)] => self.report(
                 "version",
-                format!("{version} is older than 1.31, the oldest that is supported"),
+                format!("{version} is not supported: the minimum Kubernetes version is 1.31"),
             ),
-            _ => self.wrong(
+            _ => self.report(
                 "version",
-                format!("{version:?} is not a version with all three numbers, such as v1.33.13"),
+                format!("{version:?} is not a full version such as v1.33.13"),
             ),
         }
         format!("v{}", version.trim_start_matches('v'))

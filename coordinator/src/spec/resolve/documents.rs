@@ -1,8 +1,8 @@
-//! The user's documents of kubeadm. What is wrong with them is told here, not by the machines that read them when they join.
+//! Validates the user's kubeadm documents, so that errors are reported at once rather than when a node joins.
 
 use super::{Resolver, SpecNode};
 use crate::spec::file::DistributionField;
-use crate::spec::kubeadm::decided::Decided;
+use crate::spec::kubeadm::managed::ManagedFields;
 use crate::spec::kubeadm::{Findings, arguments, convert, schema};
 use quorate_proto::kubeadm::documents::{Kind, kind_of, read};
 use quorate_proto::kubeadm::{guard, ours};
@@ -16,7 +16,7 @@ pub(super) struct Document {
     pub kind: Kind,
     pub value: Value,
     as_written: Value,
-    /// The index of its text, and its place in words.
+    /// The index of the text that contains the document.
     text: usize,
     pub place: String,
 }
@@ -27,7 +27,7 @@ impl Resolver<'_> {
         if self.file.distribution != DistributionField::Kubeadm {
             return documents;
         }
-        for (text, (place, content)) in self.places().iter().zip(texts).enumerate() {
+        for (text, (place, content)) in self.locations().iter().zip(texts).enumerate() {
             let written = read(content).unwrap_or_else(|problem| {
                 self.problems.push(problem.at(place));
                 Vec::new()
@@ -65,12 +65,12 @@ impl Resolver<'_> {
         let nodes = nodes.iter().map(|node| &node.config);
         let nodes: Vec<&NodeConfig> = nodes.filter(|node| node.member || node.worker).collect();
         let own = self.own_fields(cluster);
-        let decided = Decided {
+        let managed = ManagedFields {
             cluster: &own,
             nodes: &nodes,
         };
         for document in &mut documents {
-            self.check_document(document, &decided);
+            self.check_document(document, &managed);
         }
         let kubelets = documents.iter().filter(|it| it.kind == Kind::Kubelet);
         let mut drivers = kubelets.filter_map(|it| it.value["cgroupDriver"].as_str());
@@ -84,7 +84,7 @@ impl Resolver<'_> {
         texts
     }
 
-    /// The cluster with the file's own networking fields, where it has them, in place of the documents'.
+    /// The cluster configuration in which the file's own networking fields override the documents'.
     fn own_fields(&self, cluster: &ClusterConfig) -> ClusterConfig {
         let own = &self.file.kubernetes;
         let or = |own: &Option<String>, other: &String| own.as_ref().unwrap_or(other).clone();
@@ -96,18 +96,18 @@ impl Resolver<'_> {
         }
     }
 
-    fn check_document(&mut self, document: &mut Document, decided: &Decided<'_>) {
-        let (kind, cluster) = (document.kind, decided.cluster);
+    fn check_document(&mut self, document: &mut Document, managed: &ManagedFields<'_>) {
+        let (kind, cluster) = (document.kind, managed.cluster);
         let mut found = Findings::default();
         schema::check(kind, &document.value, &cluster.version, &mut found);
         arguments::check(kind, &document.value, self.containerd_driver(), &mut found);
-        decided.apply(kind, &mut document.value, &mut found);
+        managed.apply(kind, &mut document.value, &mut found);
         let placed = |problem: Problem| {
             let place = format!("{}, {}", document.place, problem.r#where);
             problem.at(place)
         };
-        // What an agent would refuse is never tolerated. Names and addresses of nodes are gone by now, so one node stands for all.
-        let node = decided.nodes.first();
+        // Anything that an agent would reject is fatal. Node names and addresses have been removed by now, so checking one node is enough.
+        let node = managed.nodes.first();
         let ours = node.map(|node| ours::document(kind, cluster, node));
         for refused in guard::check(kind, &ours.unwrap_or_default(), &document.value) {
             let known = found
@@ -122,8 +122,8 @@ impl Resolver<'_> {
         self.findings.warnings.extend(found.warnings);
     }
 
-    /// Where each text of documents stands, in their order.
-    fn places(&self) -> Vec<String> {
+    /// The location of each text of documents, for error messages.
+    fn locations(&self) -> Vec<String> {
         let kubernetes = &self.file.kubernetes;
         let inline = kubernetes.config.iter();
         let inline = inline.map(|_| "cluster file, kubernetes.config".to_owned());
@@ -145,9 +145,9 @@ impl Resolver<'_> {
         if let Some(systemd) = self.containerd_driver().map(|it| it == SYSTEMD)
             && systemd != (driver == SYSTEMD)
         {
-            self.wrong(
+            self.report(
                 "kubernetes.containerd.systemdCgroup",
-                format!("it is {systemd}, and the kubelet's cgroupDriver is {driver:?}: pods start only where both say the same"),
+                format!("systemdCgroup is {systemd}, but the kubelet's cgroupDriver is {driver:?}: pods start only if both use the same cgroup driver"),
             );
         }
     }

@@ -1,12 +1,11 @@
-//! A cluster file is written by people and by programs that fill in what others gave them: nothing in it may mean more than it
-//! says, in any of the places where it ends up.
+//! Cluster files may be generated from untrusted input. These tests check that no value can inject syntax anywhere it is used.
 
 use super::*;
 use crate::fuzz;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Names an agent's file, line, argument or terminal would take for something else.
+/// Strings with a special meaning in configuration files, arguments or terminals.
 const HOSTILE: [&str; 22] = [
     "",
     " ",
@@ -32,13 +31,13 @@ const HOSTILE: [&str; 22] = [
     "a\u{202e}b",
 ];
 
-/// As they are shipped.
+/// The packaged example files.
 const EXAMPLES: [&str; 2] = [
     include_str!("../../../../packaging/examples/kubeadm.yaml"),
     include_str!("../../../../packaging/examples/etcd.yaml"),
 ];
 
-/// A file that is right, with everything in it that goes somewhere.
+/// A valid file that sets every field whose value reaches a node.
 fn good() -> Value {
     json!({
         "name": "prod",
@@ -66,11 +65,11 @@ fn good() -> Value {
 
 fn resolved(file: &Value) -> Result<Spec, Vec<Problem>> {
     let attachments = BTreeMap::from([("key.asc".to_owned(), "a key".to_owned())]);
-    // JSON is YAML, with every character written so that it stays what it is.
+    // JSON is valid YAML, and escapes every special character.
     resolve(&file.to_string(), &attachments, &|_| None)
 }
 
-/// Where a hostile text could come in, and the field that the problem has to name.
+/// The JSON pointer of each string, and the field that its error must name.
 const PLACES: [(&str, &str); 17] = [
     ("/name", "name"),
     ("/version", "version"),
@@ -106,7 +105,7 @@ fn hostile_texts_are_refused_by_field() {
     assert_eq!((spec.nodes.len(), spec.frontends.len()), (3, 1));
     for (place, field) in PLACES {
         for text in HOSTILE {
-            // An empty value of a label or a taint is Kubernetes' own.
+            // Kubernetes allows empty label and taint values.
             if text.is_empty()
                 && ["/nodes/2/labels/disk", "/nodes/2/taints/0/value"].contains(&place)
             {
@@ -115,7 +114,7 @@ fn hostile_texts_are_refused_by_field() {
             let Err(problems) = resolved(&with(place, text)) else {
                 panic!("{text:?} was taken at {place}");
             };
-            // A character that no YAML may hold ends the reading before there are fields.
+            // A character that YAML forbids fails the parse before any field is known.
             let named = |problem: &Problem| {
                 problem.r#where.contains(field) || problem.code == "file-syntax"
             };
@@ -154,7 +153,7 @@ fn hostile_keys_and_package_sources_are_refused() {
 }
 
 #[test]
-fn what_an_agent_would_refuse_later_is_refused_at_once() {
+fn invalid_frontends_versions_and_subnets_are_rejected() {
     let frontends: [Value; 7] = [
         json!([{"name": "api", "port": 80, "to": "all"}]),
         json!([{"name": "api-8443", "port": 80, "to": "all"}]),
@@ -196,7 +195,7 @@ fn what_an_agent_would_refuse_later_is_refused_at_once() {
 }
 
 #[test]
-fn an_address_that_others_do_not_reach_is_refused() {
+fn unreachable_addresses_are_rejected() {
     for (address, good) in [
         ("10.0.0.7", true),
         ("169.254.0.7", false),
@@ -211,9 +210,9 @@ fn an_address_that_others_do_not_reach_is_refused() {
     }
 }
 
-/// A node is found by its name nonetheless: by the address that its agent reports.
+/// The error suggests the address that the node's agent reports.
 #[test]
-fn a_name_as_an_address_is_refused_with_the_way_out() {
+fn a_dns_name_as_address_is_rejected_with_a_suggestion() {
     let known = |name: &str| (name == "cp1").then(|| "10.0.0.1".to_owned());
     let attachments = BTreeMap::from([("key.asc".to_owned(), String::new())]);
     let mut file = with("/nodes/1/address", "cp1.example.org");
@@ -228,7 +227,7 @@ fn a_name_as_an_address_is_refused_with_the_way_out() {
 }
 
 #[test]
-fn files_that_grow_while_they_are_read_are_refused() {
+fn yaml_bombs_are_rejected() {
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..12 {
         let before = format!("*a{}", level - 1);
@@ -244,7 +243,7 @@ fn files_that_grow_while_they_are_read_are_refused() {
     }
 }
 
-/// What may stand in a line of any file and in any argument.
+/// Whether the text is safe in any configuration line or argument.
 fn is_plain(text: &str) -> bool {
     text.bytes()
         .all(|b| b.is_ascii_graphic() && !b"'\"`$;|&<>(){}?!\\#".contains(&b))
@@ -278,7 +277,7 @@ fn is_safe(spec: &Spec) -> bool {
         .containerd
         .iter()
         .map(|containerd| &containerd.sandbox_image);
-    // None: the machines' own sources.
+    // No lines means the machines' own apt sources.
     let apt = spec
         .apt
         .iter()
@@ -293,15 +292,15 @@ fn is_safe(spec: &Spec) -> bool {
         .all(|text| is_plain(text))
 }
 
-fn is_told(problems: &[Problem]) -> bool {
-    let told =
+fn is_reported(problems: &[Problem]) -> bool {
+    let reported =
         |problem: &Problem| problem.r#where.starts_with("cluster file") && !problem.what.is_empty();
-    !problems.is_empty() && problems.iter().all(told)
+    !problems.is_empty() && problems.iter().all(reported)
 }
 
-/// With nothing beside them but the files that they tell how to get.
+/// The examples need only the attachments that they explain how to get.
 #[test]
-fn the_examples_are_right() {
+fn the_examples_are_valid() {
     let attachments = ["cni.yaml", "Release.key"].map(|name| (name.to_owned(), String::new()));
     let attachments = BTreeMap::from(attachments);
     for text in EXAMPLES {
@@ -316,7 +315,7 @@ proptest! {
     #[test]
     fn fuzz_any_text(text in fuzz::text()) {
         if let Err(problems) = resolve(&text, &BTreeMap::new(), &|_| None) {
-            prop_assert!(is_told(&problems), "{problems:?}");
+            prop_assert!(is_reported(&problems), "{problems:?}");
         }
     }
 
@@ -330,7 +329,7 @@ proptest! {
         let attachments = attachments.map(|name| (name.to_owned(), String::new()));
         match resolve(&text, &attachments.into(), &|_| None) {
             Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_told(&problems), "{problems:?}"),
+            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
         }
     }
 
@@ -338,7 +337,7 @@ proptest! {
     fn fuzz_any_value(place in prop::sample::select(&PLACES[..]), text in fuzz::text()) {
         match resolved(&with(place.0, &text)) {
             Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_told(&problems), "{problems:?}"),
+            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
         }
     }
 
@@ -350,13 +349,13 @@ proptest! {
         let attachments = BTreeMap::from([("key.asc".to_owned(), String::new())]);
         match resolve(&file.to_string(), &attachments, &known) {
             Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_told(&problems), "{problems:?}"),
+            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
         }
     }
 }
 
 #[test]
-fn kubernetes_is_taken_from_1_31_on() {
+fn the_minimum_kubernetes_version_is_1_31() {
     for (version, taken) in [("v1.30.9", false), ("v1.31.0", true)] {
         let file = json!({"name": "c", "distribution": "kubeadm", "version": version, "nodes": [good()["nodes"][1]]});
         let resolved = resolve(&file.to_string(), &BTreeMap::new(), &|_| None);
@@ -365,7 +364,7 @@ fn kubernetes_is_taken_from_1_31_on() {
 }
 
 #[test]
-fn an_addon_that_is_no_manifest_is_refused() {
+fn an_addon_that_is_not_a_manifest_is_rejected() {
     const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.4\nkubernetes: {addons: [cni.yaml]}\n\
                         nodes: [{name: cp1, address: 10.0.0.1, roles: [control-plane]}]\n";
     let examined = |yaml: &str| {

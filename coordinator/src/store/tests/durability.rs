@@ -1,4 +1,4 @@
-//! What was acknowledged is there after the store was opened again.
+//! Tests that acknowledged commits survive reopening the store.
 
 use super::*;
 use crate::store::record::Writes;
@@ -6,7 +6,7 @@ use crate::store::writer::{self, Backend};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[test]
-fn reopened_as_it_was() {
+fn records_survive_reopening() {
     let folder = tempfile::tempdir().unwrap();
     let before = filled(folder.path());
     let store = open(folder.path());
@@ -44,7 +44,7 @@ fn an_unfinished_snapshot_does_no_harm() {
 }
 
 #[tokio::test]
-async fn a_closed_store_refuses_and_keeps_what_was_queued() {
+async fn closing_writes_queued_commits_and_rejects_new_ones() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path());
     let (written, ()) = tokio::join!(store.commit(put("a", 1)), store.close());
@@ -58,7 +58,7 @@ async fn a_closed_store_refuses_and_keeps_what_was_queued() {
 }
 
 #[test]
-fn exports_and_tails_stay_few() {
+fn old_exports_and_segments_are_pruned() {
     let folder = tempfile::tempdir().unwrap();
     for at in 0..12 {
         open(folder.path()).commit_blocking(put("a", at)).unwrap();
@@ -77,9 +77,9 @@ fn size(folder: &Path) -> u64 {
     sizes.sum()
 }
 
-/// As orders and the audit trail do it, for years. Each write is a checkpoint.
+/// Orders and audit entries churn like this for years. Each write here is a checkpoint.
 #[test]
-fn records_that_come_change_and_go_take_no_more_room() {
+fn record_churn_does_not_grow_the_database() {
     let folder = tempfile::tempdir().unwrap();
     disk::Disk::create(folder.path(), &Records::default()).unwrap();
     let (mut disk, mut records) = disk::Disk::open(folder.path()).unwrap();
@@ -117,7 +117,7 @@ fn a_database_that_is_mostly_empty_is_compacted_with_the_next_export() {
     open(folder.path()).commit_blocking(many).unwrap();
     let full = size(&folder.path().join("db"));
     let none = Transaction::new().delete_all(Prefix::all(Kind::Order));
-    // It writes one as it closes.
+    // Closing the store writes an export.
     let revision = open(folder.path()).commit_blocking(none).unwrap();
     let left = size(&folder.path().join("db"));
     assert!(left < full / 10, "{left} of {full}");
@@ -126,7 +126,7 @@ fn a_database_that_is_mostly_empty_is_compacted_with_the_next_export() {
     assert!(store.notices().is_empty());
 }
 
-/// Counts the writes that would each end in an fsync, the first of which takes long.
+/// A backend that counts its writes and blocks the first one.
 struct Slow {
     writes: Arc<AtomicUsize>,
     go: std::sync::mpsc::Receiver<()>,
@@ -142,7 +142,7 @@ impl Backend for Slow {
 }
 
 #[tokio::test]
-async fn what_waits_for_one_fsync_shares_the_next() {
+async fn queued_commits_share_one_fsync() {
     let writes = Arc::new(AtomicUsize::new(0));
     let (start, go) = std::sync::mpsc::channel();
     let slow = Slow {
@@ -173,7 +173,7 @@ async fn what_waits_for_one_fsync_shares_the_next() {
     assert_eq!(all(&store).len(), 500);
 }
 
-/// Fails once, as a disk does that comes back.
+/// A backend that fails once.
 struct Failing(bool);
 
 impl Backend for Failing {
@@ -186,7 +186,7 @@ impl Backend for Failing {
 }
 
 #[test]
-fn what_was_not_written_is_not_seen() {
+fn a_failed_write_is_not_visible() {
     let store = Store::start(Failing(true), Records::default(), Vec::new());
     let refused = store.commit_blocking(put("a", 1));
     assert!(matches!(refused, Err(StoreError::NoSpace(_))));
@@ -196,11 +196,8 @@ fn what_was_not_written_is_not_seen() {
 }
 
 #[test]
-fn jobs_after_the_end_find_the_queue_closed() {
-    let shared = Shared {
-        records: RwLock::default(),
-        notices: RwLock::default(),
-    };
+fn jobs_queued_before_the_writer_exits_are_written() {
+    let shared = Shared::new(Records::default(), Vec::new());
     let (queue, jobs) = mpsc::channel(4);
     let (reply, answer) = oneshot::channel();
     queue.try_send(Job::Close).unwrap();

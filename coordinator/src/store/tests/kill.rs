@@ -1,4 +1,4 @@
-//! A process that is killed at any moment has lost nothing that it was told is written.
+//! Tests that a process killed at any moment loses no acknowledged commit.
 
 use super::*;
 use std::io::{BufRead, BufReader};
@@ -8,7 +8,7 @@ use std::time::Duration;
 const FOLDER: &str = "QUORATE_TEST_KILL_FOLDER";
 const ROUNDS: u64 = 6;
 
-/// Not a test of its own: what is killed. Says each number when it is written.
+/// The child process that is killed. It prints each number once it is committed.
 #[test]
 #[ignore = "the other half of a_killed_process_has_lost_nothing"]
 fn writes_until_it_is_killed() {
@@ -40,13 +40,13 @@ fn start(folder: &Path) -> Child {
 #[test]
 fn a_killed_process_has_lost_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let mut said = 0;
+    let mut reported = 0;
     for round in 1..=ROUNDS {
         let mut child = start(folder.path());
         let mut lines = BufReader::new(child.stdout.take().unwrap())
             .lines()
             .map(Result::unwrap);
-        // Killed in the middle of writing, each time after another while.
+        // Kill the child while it writes, after a different delay in each round.
         lines
             .by_ref()
             .find(|line| line.starts_with("written"))
@@ -57,11 +57,15 @@ fn a_killed_process_has_lost_nothing() {
         let last = lines
             .filter_map(|line| line.strip_prefix("written ")?.parse::<u64>().ok())
             .last();
-        said = said.max(last.unwrap_or_default());
+        reported = reported.max(last.unwrap_or_default());
         let store = open(folder.path());
         assert!(store.notices().is_empty());
         let found = all(&store);
-        assert!(found.len() as u64 > said, "{} of {said}", found.len());
+        assert!(
+            found.len() as u64 > reported,
+            "{} of {reported}",
+            found.len()
+        );
         assert!(
             found
                 .iter()
@@ -69,5 +73,5 @@ fn a_killed_process_has_lost_nothing() {
                 .all(|(at, (_, value))| at as u64 == *value)
         );
     }
-    assert!(said > 10 * ROUNDS);
+    assert!(reported > 10 * ROUNDS);
 }

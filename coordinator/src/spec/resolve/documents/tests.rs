@@ -7,16 +7,22 @@ use std::collections::BTreeMap;
 const KUBEADM: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
 const KUBELET: &str = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n";
 
-/// With this text inside the file, and beside it.
-fn problems(inline: &str, beside: &str, containerd: serde_json::Value) -> Vec<Problem> {
-    let file = json!({
-        "name": "prod", "distribution": "kubeadm", "version": "v1.33.13", "endpoint": "lb.example:6443",
+fn cluster_file(version: &str, kubernetes: Value) -> Value {
+    json!({
+        "name": "prod", "distribution": "kubeadm", "version": version, "endpoint": "lb.example:6443",
         "nodes": [
             {"name": "cp1", "address": "10.0.0.1", "roles": ["control-plane"]},
             {"name": "w1", "address": "10.0.0.2", "roles": ["worker"]},
         ],
-        "kubernetes": {"config": inline, "configFiles": ["own.yaml"], "containerd": containerd},
-    });
+        "kubernetes": kubernetes,
+    })
+}
+
+/// The problems of a file with this inline configuration and this attached file.
+fn problems(inline: &str, beside: &str, containerd: serde_json::Value) -> Vec<Problem> {
+    let kubernetes =
+        json!({"config": inline, "configFiles": ["own.yaml"], "containerd": containerd});
+    let file = cluster_file("v1.33.13", kubernetes);
     let attachments = BTreeMap::from([("own.yaml".to_owned(), beside.to_owned())]);
     let resolved = resolve(&file.to_string(), &attachments, &|_| None);
     resolved.err().unwrap_or_default()
@@ -28,7 +34,7 @@ fn places(inline: &str, beside: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_mistake_is_told_with_its_place() {
+fn every_error_has_its_location() {
     const CONFIG: &str = "cluster file, kubernetes.config";
     let cluster = |more: &str| format!("{KUBEADM}ClusterConfiguration\n{more}\n");
     let init = |more: &str| format!("{KUBEADM}InitConfiguration\n{more}\n");
@@ -67,7 +73,7 @@ fn every_mistake_is_told_with_its_place() {
 }
 
 #[test]
-fn both_sides_make_control_groups_the_same_way() {
+fn kubelet_and_containerd_must_use_the_same_cgroup_driver() {
     let cgroupfs = format!("{KUBELET}cgroupDriver: cgroupfs\n");
     for (inline, containerd, right) in [
         ("", json!({}), true),
@@ -81,16 +87,9 @@ fn both_sides_make_control_groups_the_same_way() {
     }
 }
 
-/// The file of [`problems`] with a `serviceSubnet`, examined.
 fn examined(version: &str, config: &str) -> Result<Examined, Vec<Problem>> {
-    let file = json!({
-        "name": "prod", "distribution": "kubeadm", "version": version, "endpoint": "lb.example:6443",
-        "nodes": [
-            {"name": "cp1", "address": "10.0.0.1", "roles": ["control-plane"]},
-            {"name": "w1", "address": "10.0.0.2", "roles": ["worker"]},
-        ],
-        "kubernetes": {"config": config, "serviceSubnet": "10.96.0.0/12"},
-    });
+    let kubernetes = json!({"config": config, "serviceSubnet": "10.96.0.0/12"});
+    let file = cluster_file(version, kubernetes);
     examine(&file.to_string(), &BTreeMap::new(), &|_| None)
 }
 
@@ -109,7 +108,7 @@ fn accepted(config: &str) -> (Vec<Value>, Vec<String>) {
 }
 
 #[test]
-fn a_mistake_is_refused_with_its_field_and_the_right_form() {
+fn an_error_names_its_field_and_the_correct_form() {
     use Kind::*;
     #[rustfmt::skip]
     let cases = [
@@ -152,7 +151,7 @@ fn a_mistake_is_refused_with_its_field_and_the_right_form() {
         (Cluster, "scheduler: {extraArgs: [{name: port, value: '0'}]}", "scheduler.extraArgs.port", "was removed"),
         (Cluster, "apiServer: {certSANs: ['*.A.example', 'fd00::1', 'a.example:6443']}", "apiServer.certSANs[2]", "without a scheme or a port"),
         (Cluster, "encryptionAlgorithm: RSA2048", "encryptionAlgorithm", "did you mean RSA-2048?"),
-        (Cluster, "networking: {podSubnet: 10.244.0.0}", "networking.podSubnet", "is no subnet"),
+        (Cluster, "networking: {podSubnet: 10.244.0.0}", "networking.podSubnet", "is not a CIDR"),
         (Cluster, "networking: {podSubnet: 10.244.0.0/25}", "networking.podSubnet", "/8 to /24"),
         (Cluster, "networking: {podSubnet: 10.100.0.0/16}", "networking.podSubnet", "overlaps the service subnet"),
     ];
@@ -180,7 +179,7 @@ fn fields_of_a_newer_kubernetes_pass() {
 }
 
 #[test]
-fn a_right_document_reaches_the_agents_as_it_was_written() {
+fn a_valid_document_reaches_the_agents_unchanged() {
     let labels = "a=b,node.kubernetes.io/pool=x,topology.kubernetes.io/region=eu,notk8s.io/c=d";
     let arguments = format!(
         "nodeRegistration: {{kubeletExtraArgs: [{{name: node-labels, value: '{labels}'}}, {{name: anonymous-auth, value: 'false'}}]}}"
@@ -192,7 +191,7 @@ fn a_right_document_reaches_the_agents_as_it_was_written() {
 }
 
 #[test]
-fn what_repeats_the_cluster_file_in_another_spelling_is_removed() {
+fn settings_that_repeat_the_cluster_file_are_removed() {
     for socket in [
         "unix:///var/run/containerd/containerd.sock",
         "/var/run/containerd/containerd.sock",
