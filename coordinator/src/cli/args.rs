@@ -1,35 +1,30 @@
-//! The command line as clap sees it: the commands here, what they take in [`options`].
+//! The commands and their flags. Doc comments in this module are the help text and the man pages.
 
+mod access;
+mod apply;
 mod certificates;
 mod cluster;
+mod common;
+mod coordinator;
 mod drill;
 mod endpoint;
 mod logs;
-mod member;
 mod node;
-mod options;
-mod recover;
+mod recovery;
 
 use super::exit;
 use clap::{ArgAction, Args, Parser, Subcommand};
 use std::path::PathBuf;
 
-pub use certificates::*;
-pub use cluster::*;
-pub use drill::*;
-pub use endpoint::*;
-pub use logs::*;
-pub use member::*;
-pub use node::*;
-pub use options::*;
-pub use recover::*;
+pub use {access::*, apply::*, certificates::*, cluster::*, common::*, coordinator::*};
+pub use {drill::*, endpoint::*, logs::*, node::*, recovery::*};
 
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",
     version,
-    about = "Form and keep highly available Kubernetes and etcd clusters on plain Debian machines",
-    after_help = exit::HELP,
+    about = "Create and operate highly available Kubernetes and etcd clusters on Debian machines",
+    after_help = exit::HELP, mut_subcommands = show_description,
     arg_required_else_help = true,
     propagate_version = true,
     disable_help_flag = true,
@@ -43,10 +38,10 @@ pub struct Cli {
 }
 
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = "Global options")]
 pub struct Globals {
-    /// File with the coordinator's address and your certificate
-    /// [default: ~/.config/quorate/context.yaml, then /etc/quorate/context.yaml]
+    /// Path to the context file, which holds the coordinator's address and your credentials [default:
+    /// ~/.config/quorate/context.yaml, then /etc/quorate/context.yaml]
     #[arg(
         long,
         global = true,
@@ -55,17 +50,17 @@ pub struct Globals {
         hide_env_values = true
     )]
     pub context: Option<PathBuf>,
-    /// No colours
+    /// Disable colored output
     #[arg(long, global = true)]
     pub no_color: bool,
-    /// Only data and errors
+    /// Print only results and errors
     #[arg(short, long, global = true)]
     pub quiet: bool,
-    /// More about errors, and the tools' own lines while an operation runs
+    /// Print error details, and the output of the tools that an operation runs
     #[arg(short, long, global = true)]
     pub verbose: bool,
     /// Print help
-    // Always the short form: what else there is to say of each value stands in the manual.
+    // Always the compact layout. The man pages describe each value of a flag.
     #[arg(short = 'h', long = "help", global = true, action = ArgAction::HelpShort)]
     _help: (),
     /// Print the version
@@ -75,78 +70,182 @@ pub struct Globals {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make this machine a coordinator
+    /// Set up a coordinator on this machine
+    ///
+    /// Creates the CA, the configuration and an admin context file for root, then
+    /// enables and starts quorate-coordinator.service.
+    ///
+    /// Examples:
+    ///   # Set up a coordinator that nodes reach at 10.0.0.5
+    ///   sudo quorate init --advertise 10.0.0.5:7443
+    #[command(verbatim_doc_comment)]
     Init(InitArgs),
-    /// Run the coordinator (what the systemd unit calls)
+    /// Run the coordinator in the foreground (used by the systemd unit)
     Serve(ServeArgs),
-    /// Write everything of this coordinator that another machine needs to one file
+    /// Back up the coordinator to a file
+    ///
+    /// The backup contains the state, the configuration and the unencrypted CA
+    /// private key. It does not contain artifacts or etcd snapshots.
+    ///
+    /// Examples:
+    ///   quorate backup coordinator.backup
+    #[command(verbatim_doc_comment)]
     Backup(BackupArgs),
-    /// Make this machine the coordinator that a backup describes
+    /// Restore a coordinator from a backup on this machine
+    ///
+    /// Examples:
+    ///   # Restore under a new address
+    ///   sudo quorate restore coordinator.backup --advertise 10.0.0.6:7443
+    #[command(verbatim_doc_comment)]
     Restore(RestoreArgs),
-    /// Join tokens for new nodes
+    /// Manage join tokens
     #[command(subcommand)]
     Token(TokenCommand),
     /// List enrolled nodes
+    ///
+    /// Examples:
+    ///   # List the nodes of prod whose agent is disconnected
+    ///   quorate nodes --cluster prod --state lost
+    ///
+    ///   # List the nodes whose name starts with w, with all columns
+    ///   quorate nodes 'w*' -o wide
+    #[command(verbatim_doc_comment)]
     Nodes(NodesArgs),
     /// Remove, replace or revoke a node
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Remove an etcd member that belongs to no node
+    /// Manage etcd members
     #[command(subcommand)]
     Member(MemberCommand),
-    /// Show what apply would do
+    /// Show the changes that apply would make
+    ///
+    /// See quorate-cluster-file(5) for the format of the file.
+    ///
+    /// Examples:
+    ///   # Exit with 3 if the cluster differs from prod.yaml
+    ///   quorate plan -f prod.yaml --detailed-exitcode
+    #[command(verbatim_doc_comment)]
     Plan(PlanArgs),
-    /// Bring a cluster to what its file says
+    /// Create or update a cluster from a cluster file
+    ///
+    /// Shows the plan, asks for confirmation and watches the operation. The operation
+    /// runs on the coordinator and continues if you press Ctrl-C.
+    ///
+    /// Examples:
+    ///   # Create or update the cluster described in prod.yaml
+    ///   quorate apply -f prod.yaml
+    ///
+    ///   # Start without confirmation and print the operation ID
+    ///   quorate apply -f prod.yaml --yes --no-wait
+    #[command(verbatim_doc_comment)]
     Apply(ApplyArgs),
-    /// Operations, running and past
+    /// List, inspect, watch or cancel operations
     #[command(subcommand)]
     Operation(OperationCommand),
-    /// Health of the clusters
+    /// Show the status of clusters
+    ///
+    /// Shows nodes, etcd members, load balancers and certificates. Exits with 3 unless
+    /// every cluster is healthy or stopped.
+    ///
+    /// Examples:
+    ///   # Watch the cluster prod
+    ///   quorate status prod --watch
+    #[command(verbatim_doc_comment)]
     Status(StatusArgs),
-    /// Run every health check, on every node
+    /// Run health checks on clusters and their nodes
+    ///
+    /// Exits with 3 if a check fails or reports a warning.
+    #[command(verbatim_doc_comment)]
     Check(CheckArgs),
-    /// Print the log of the agent or of a cluster component on a node
+    /// Print the logs of the agent or a cluster component on a node
+    ///
+    /// Examples:
+    ///   # Stream the kubelet logs of cp1
+    ///   quorate logs cp1 kubelet -f
+    ///
+    ///   # Print the logs of the previous kube-apiserver container
+    ///   quorate logs cp1 kube-apiserver --previous
+    #[command(verbatim_doc_comment)]
     Logs(LogsArgs),
-    /// Snapshots of the clusters' etcd, kept on their members
+    /// Manage etcd snapshots
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Bring back a cluster whose etcd has lost its quorum for good: from its best survivor, or a snapshot
+    /// Recover a cluster that has permanently lost etcd quorum
+    ///
+    /// Rebuilds etcd from the most up-to-date surviving member or from a snapshot.
+    /// Writes that are missing from that source are lost. See quorate-recovery(7).
+    ///
+    /// Examples:
+    ///   # Preview a recovery without the lost nodes cp2 and cp3
+    ///   quorate recover --cluster prod --without cp2,cp3 --dry-run
+    #[command(verbatim_doc_comment)]
     Recover(RecoverArgs),
-    /// Stop, start or forget a whole cluster
+    /// Stop, start or forget a cluster
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Take a part of a live cluster down for a while, and measure what clients notice
+    /// Simulate a failure in a running cluster and measure its impact on clients
     #[command(subcommand)]
     Drill(DrillCommand),
-    /// Get access to a cluster: a kubeconfig, or certificates for etcd
+    /// Generate a kubeconfig, or client certificates for an etcd cluster
+    ///
+    /// The private key is generated locally and never leaves this machine.
+    ///
+    /// Examples:
+    ///   # Merge credentials for prod into ~/.kube/config
+    ///   quorate kubeconfig prod
+    ///
+    ///   # Write a separate kubeconfig that is valid for 7 days
+    ///   quorate kubeconfig prod --ttl 7d -f prod.kubeconfig
+    #[command(verbatim_doc_comment)]
     Kubeconfig(KubeconfigArgs),
-    /// Packages, binaries and images that nodes install from
+    /// Manage the packages, binaries and images that nodes install
     #[command(subcommand, alias = "artifact")]
     Artifacts(ArtifactsCommand),
-    /// People who may call the coordinator
+    /// Manage users of the coordinator
     #[command(subcommand)]
     User(UserCommand),
-    /// A cluster's endpoint: show it, move it to another address
+    /// Show, rotate or repair the endpoint of a cluster
     #[command(subcommand)]
     Endpoint(EndpointCommand),
-    /// Certificates of the clusters: list them, renew them, change their names
+    /// List and renew certificates, or change their SANs
+    ///
+    /// Without a subcommand, lists the certificates on all nodes and exits with 3 if
+    /// any is not ok.
+    ///
+    /// Examples:
+    ///   # List the certificates that need attention
+    ///   quorate certificates --state not-ok
+    ///
+    ///   # Renew the certificates on cp1
+    ///   quorate certificates renew --cluster prod --node cp1
+    #[command(verbatim_doc_comment)]
     #[command(alias = "certificate")]
     Certificates(CertificatesArgs),
-    /// The audit trail: who did what
+    /// Show the audit log
     Audit(AuditArgs),
-    /// Show the version
+    /// Print the version
     Version,
-    /// Print completions for a shell
+    /// Print a shell completion script
     Completions {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
-    /// Write manual pages into a folder
+    /// Write the man pages to a directory
     #[command(hide = true)]
     Man {
-        /// Is made if need be
+        /// Output directory, created if missing
         folder: PathBuf,
     },
+}
+
+/// Shows each command's description and examples in the compact help, where clap prints only the summary.
+fn show_description(command: clap::Command) -> clap::Command {
+    let command = command.mut_subcommands(show_description);
+    let Some(description) = command.get_long_about().cloned() else {
+        return command;
+    };
+    let template = "{before-help}{usage-heading} {usage}\n\n{all-args}";
+    command.before_help(description).help_template(template)
 }
 
 #[cfg(test)]
@@ -155,36 +254,42 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn clap_is_content() {
+    fn definition_is_consistent() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn help_is_short_and_leaves_nothing_out() {
+    fn help_is_compact_and_complete() {
         for flag in ["-h", "--help"] {
-            let asked = Cli::try_parse_from(["quorate", "apply", flag]).unwrap_err();
-            assert_eq!(asked.kind(), clap::error::ErrorKind::DisplayHelp);
-            let text = asked.to_string();
-            let of_all = text.find("Options of every command:").unwrap();
-            assert!(text.find("--timeout").unwrap() < of_all, "{text}");
-            assert!(text.find("--context").unwrap() > of_all, "{text}");
-            assert!(text.lines().count() < 35, "{text}");
+            let help = Cli::try_parse_from(["quorate", "apply", flag]).unwrap_err();
+            assert_eq!(help.kind(), clap::error::ErrorKind::DisplayHelp);
+            let text = help.to_string();
+            let globals = text.find("Global options:").unwrap();
+            assert!(text.find("--timeout").unwrap() < globals, "{text}");
+            assert!(text.find("--context").unwrap() > globals, "{text}");
+            assert!(text.contains("\nExamples:\n"), "{text}");
+            assert!(text.lines().count() < 45, "{text}");
         }
-        every_argument_is_explained(&Cli::command());
+        check_help(&Cli::command());
     }
 
-    fn every_argument_is_explained(command: &clap::Command) {
+    /// Every argument has help, and every example parses.
+    fn check_help(command: &clap::Command) {
         for argument in command.get_arguments() {
             let name = (command.get_name(), argument.get_id());
             assert!(argument.get_help().is_some(), "{name:?}");
         }
-        command
-            .get_subcommands()
-            .for_each(every_argument_is_explained);
+        let description = command.get_long_about().cloned().unwrap_or_default();
+        for line in description.to_string().replace("sudo ", "").lines() {
+            if line.starts_with("  quorate ") {
+                Cli::try_parse_from(line.split_whitespace()).expect(line);
+            }
+        }
+        command.get_subcommands().for_each(check_help);
     }
 
     #[test]
-    fn command_lines() {
+    fn accepts_and_rejects_command_lines() {
         for (line, ok) in [
             ("token create --node cp1 --ttl 30m", true),
             ("token create --ttl soon", false),

@@ -1,5 +1,5 @@
-//! A cluster file and every file that it names, as one request. The coordinator judges the contents;
-//! here the YAML is only searched for paths.
+//! Bundles a cluster file and the files that it references into one request. The coordinator validates the contents;
+//! this module only finds the paths.
 
 use super::files;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
@@ -8,18 +8,18 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// No file may be larger than the request that carries it.
+/// A file cannot be larger than the request that carries it.
 pub const MAX_FILE_BYTES: u64 = MAX_MESSAGE_BYTES as u64;
 
 /// A field that holds a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub struct PathField {
     pub field: String,
     pub path: String,
 }
 
-/// The paths in a cluster file. A text that is no YAML names none: the coordinator says what is wrong with it.
-pub fn named_files(text: &str) -> Vec<Named> {
+/// The paths in a cluster file. Invalid YAML has none, and the coordinator reports the syntax error.
+pub fn path_fields(text: &str) -> Vec<PathField> {
     let text = crate::spec::file::without_empty_documents(text);
     let value: Value = serde_saphyr::from_str(text).unwrap_or_default();
     let mut found = Vec::new();
@@ -29,37 +29,40 @@ pub fn named_files(text: &str) -> Vec<Named> {
     ] {
         let list = value.pointer(pointer).and_then(Value::as_array);
         for (at, path) in list.into_iter().flatten().enumerate() {
-            found.extend(named(format!("{field}[{at}]"), path));
+            found.extend(path_field(format!("{field}[{at}]"), path));
         }
     }
     let drop_ins = value
         .pointer("/kubernetes/containerd/dropIns")
         .and_then(Value::as_object);
     for (name, path) in drop_ins.into_iter().flatten() {
-        found.extend(named(format!("kubernetes.containerd.dropIns.{name}"), path));
+        found.extend(path_field(
+            format!("kubernetes.containerd.dropIns.{name}"),
+            path,
+        ));
     }
     if let Some(path) = value.pointer("/install/apt/key") {
-        found.extend(named("install.apt.key".to_owned(), path));
+        found.extend(path_field("install.apt.key".to_owned(), path));
     }
     found
 }
 
-fn named(field: String, path: &Value) -> Option<Named> {
+fn path_field(field: String, path: &Value) -> Option<PathField> {
     let path = path.as_str()?.to_owned();
-    Some(Named { field, path })
+    Some(PathField { field, path })
 }
 
-/// Reads what `text` names, relative to `folder`. All that is missing is reported, not just the first.
+/// Reads the files that `text` references, relative to `folder`. Reports every missing file, not only the first.
 pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, Vec<Problem>> {
     let mut attachments = BTreeMap::new();
     let mut problems = Vec::new();
-    for Named { field, path } in named_files(&text) {
+    for PathField { field, path } in path_fields(&text) {
         if attachments.contains_key(&path) {
             continue;
         }
         let full = folder.join(&path);
         let next = match path.contains("://") {
-            true => "a URL is not fetched; download the file and name its path".to_owned(),
+            true => "URLs are not supported; download the file and use its path".to_owned(),
             false => format!("paths are relative to {}", folder.display()),
         };
         match files::read_text(&full, MAX_FILE_BYTES) {
@@ -85,10 +88,10 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
 }
 
 fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {
-    // An Apply wraps the request in a few more bytes.
-    const WRAPPING: usize = 64;
+    // An `ApplyRequest` adds a few bytes around the request.
+    const OVERHEAD: usize = 64;
     let size = prost::Message::encoded_len(request);
-    if size + WRAPPING <= MAX_MESSAGE_BYTES {
+    if size + OVERHEAD <= MAX_MESSAGE_BYTES {
         return Ok(());
     }
     let largest = request
@@ -97,17 +100,20 @@ fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {
         .max_by_key(|(_, content)| content.len());
     let units = super::text::units::bytes;
     let what = format!(
-        "the cluster file and the files that it names are {}; at most {} can be sent",
+        "the cluster file and its referenced files total {}; the limit is {}",
         units(size as u64),
         units(MAX_MESSAGE_BYTES as u64)
     );
     let cause = largest.map(|(path, content)| {
-        format!("the largest is {path} with {}", units(content.len() as u64))
+        format!(
+            "the largest file is {path} ({})",
+            units(content.len() as u64)
+        )
     });
     Err(Problem::new("file-too-large", what)
         .at(label)
         .because(cause.unwrap_or_default())
-        .next("apply large add-ons with kubectl once the cluster serves"))
+        .next("apply large add-ons with kubectl after the cluster is running"))
 }
 
 #[cfg(test)]
@@ -130,8 +136,8 @@ nodes:
 ";
 
     #[test]
-    fn every_field_that_holds_a_path() {
-        let found: Vec<(String, String)> = named_files(FILE)
+    fn finds_every_path_field() {
+        let found: Vec<(String, String)> = path_fields(FILE)
             .into_iter()
             .map(|n| (n.field, n.path))
             .collect();
@@ -146,7 +152,7 @@ nodes:
     }
 
     #[test]
-    fn odd_files_name_nothing() {
+    fn malformed_files_have_no_paths() {
         for text in [
             "",
             "a: [",
@@ -155,12 +161,12 @@ nodes:
             "kubernetes: {addons: [1, {}]}",
             "[]",
         ] {
-            assert_eq!(named_files(text), [], "{text}");
+            assert_eq!(path_fields(text), [], "{text}");
         }
     }
 
     #[test]
-    fn reads_relative_to_the_file_and_keys_as_written() {
+    fn paths_are_relative_to_the_cluster_file() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("sub")).unwrap();
         for name in [
@@ -182,13 +188,13 @@ nodes:
     }
 
     #[test]
-    fn all_missing_files_are_named_with_their_fields() {
+    fn reports_every_missing_file_with_its_field() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("cni.yaml"), "x").unwrap();
         let problems = collect(FILE.into(), folder.path(), "prod.yaml").unwrap_err();
-        let places: Vec<&str> = problems.iter().map(|p| p.r#where.as_str()).collect();
+        let fields: Vec<&str> = problems.iter().map(|p| p.r#where.as_str()).collect();
         assert_eq!(
-            places,
+            fields,
             [
                 "prod.yaml, kubernetes.addons[1]",
                 "prod.yaml, kubernetes.configFiles[0]",
@@ -204,7 +210,7 @@ nodes:
     }
 
     #[test]
-    fn a_url_has_to_be_downloaded() {
+    fn rejects_urls() {
         let folder = tempfile::tempdir().unwrap();
         let text = "kubernetes: {addons: ['https://example.org/cni.yaml']}";
         let problems = collect(text.into(), folder.path(), "f").unwrap_err();
@@ -212,17 +218,13 @@ nodes:
     }
 
     #[test]
-    fn too_much_names_the_largest() {
+    fn oversized_request_names_the_largest_file() {
         let folder = tempfile::tempdir().unwrap();
         let text = "kubernetes: {addons: [a, b]}";
         std::fs::write(folder.path().join("a"), "x".repeat(1024 * 1024)).unwrap();
         std::fs::write(folder.path().join("b"), "x".repeat(3 * 1024 * 1024)).unwrap();
         let problems = collect(text.into(), folder.path(), "f").unwrap_err();
         assert_eq!(problems[0].code, "file-too-large");
-        assert!(
-            problems[0].cause.contains("b with 3 MiB"),
-            "{}",
-            problems[0]
-        );
+        assert!(problems[0].cause.contains("b (3 MiB)"), "{}", problems[0]);
     }
 }

@@ -1,4 +1,4 @@
-//! Questions before something changes.
+//! Confirmation prompts.
 
 use super::console::Console;
 use super::exit::Exit;
@@ -6,39 +6,35 @@ use super::failure::{Failure, Outcome};
 use super::text::clean;
 use quorate_proto::v1::Problem;
 
-/// `[y/N]`; anything but yes is no.
-pub fn yes(console: &Console, question: &str, assume_yes: bool) -> Outcome<bool> {
-    if assume_yes {
-        return Ok(true);
-    }
-    need_terminal(console)?;
-    let answer = console.ask(&format!("{question} [y/N]"))?;
-    Ok(matches!(answer.to_ascii_lowercase().as_str(), "y" | "yes"))
+/// Asks a `[y/N]` question. Any answer other than yes aborts the command.
+pub fn yes(console: &Console, question: &str, assume_yes: bool) -> Outcome<()> {
+    let accepts = |answer: &str| matches!(answer.to_ascii_lowercase().as_str(), "y" | "yes");
+    confirm(console, &format!("{question} [y/N]"), assume_yes, accepts)
 }
 
-/// The name, typed in full, for what cannot be taken back.
-pub fn typed(console: &Console, what: &str, name: &str, assume_yes: bool) -> Outcome<()> {
+/// Makes the user type `name`, for actions that cannot be undone.
+pub fn typed(console: &Console, warning: &str, name: &str, assume_yes: bool) -> Outcome<()> {
+    let prompt = format!("{warning}\nType {} to confirm:", clean(name));
+    confirm(console, &prompt, assume_yes, |answer| answer == name)
+}
+
+fn confirm(
+    console: &Console,
+    prompt: &str,
+    assume_yes: bool,
+    accepts: impl Fn(&str) -> bool,
+) -> Outcome<()> {
     if assume_yes {
         return Ok(());
     }
-    need_terminal(console)?;
-    let answer = console.ask(&format!("{what}\nType {} to go on:", clean(name)))?;
-    if answer == name {
+    if !console.interactive {
+        let what = "confirmation is required, but there is no terminal";
+        let problem =
+            Problem::new("confirmation-needed", what).next("add --yes to skip the prompt");
+        return Err(Failure::new(Exit::Usage, problem));
+    }
+    if accepts(&console.prompt(prompt)?) {
         return Ok(());
     }
     Err(Problem::new("not-confirmed", "not confirmed; nothing was changed").into())
-}
-
-fn need_terminal(console: &Console) -> Outcome<()> {
-    if console.interactive {
-        return Ok(());
-    }
-    Err(Failure::new(
-        Exit::Usage,
-        Problem::new(
-            "confirmation-needed",
-            "this needs a confirmation, and there is no terminal to ask on",
-        )
-        .next("add --yes to go on without the question"),
-    ))
 }

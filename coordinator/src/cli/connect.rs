@@ -1,8 +1,10 @@
-//! The connection to the coordinator: our own TLS under tonic's channel.
+//! The connection to the coordinator: a tonic channel over our own TLS configuration.
+
+mod cause;
 
 use super::context::Context;
 use super::exit::Exit;
-use super::explain;
+
 use super::failure::{Failure, Outcome};
 use crate::clock;
 use hyper_util::rt::TokioIo;
@@ -26,71 +28,71 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 use tower::service_fn;
 
-/// A lost packet or two at each step of TCP and TLS; a person waits for the answer.
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// Calls that the coordinator answers from what it knows.
+/// Allows for a lost packet or two in each step of the TCP and TLS handshakes.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of calls that the coordinator answers from its own state.
 pub const SHORT: Duration = Duration::from_secs(30);
-/// Calls that wait for orders to nodes: a node's check may run tools with limits of their own.
+/// Timeout of calls that wait for nodes, which may run tools with their own timeouts.
 pub const LONG: Duration = Duration::from_secs(180);
-/// A page is about 1 MiB (`crate::pages`). Older coordinators give all at once: certificates of thousands of nodes are tens of MiB.
-const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+/// A page is about 1 MiB. Older coordinators do not page, and the certificates of thousands of nodes take tens of MiB.
+const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 pub type Client = OperatorClient<Channel>;
 
-/// Connects now, so that what is wrong with the connection is said as such.
+/// Connects eagerly, so that a connection error is reported as such.
 pub async fn connect(context: &Context) -> Outcome<Client> {
-    context.check_dates(clock::unix_ms())?;
-    let dial = Dial::new(context)?;
-    let other = dial.clone();
+    context.check_expiry(clock::unix_ms())?;
+    let dialer = Dialer::new(context)?;
+    let probe = dialer.clone();
     let endpoint = Endpoint::from_static("http://coordinator")
         .http2_keep_alive_interval(Duration::from_secs(KEEPALIVE_INTERVAL_SECONDS))
         .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
         .keep_alive_while_idle(true);
     let connector = service_fn(move |_| {
-        let dial = dial.clone();
-        async move { dial.open().await.map(TokioIo::new) }
+        let dialer = dialer.clone();
+        async move { dialer.open().await.map(TokioIo::new) }
     });
     let channel = match endpoint.connect_with_connector(connector).await {
         Ok(channel) => channel,
-        Err(error) => return Err(unreachable(&error, &context.server, Some(&other)).await),
+        Err(error) => return Err(unreachable(&error, &context.server, Some(&probe)).await),
     };
     Ok(OperatorClient::new(channel)
-        .max_decoding_message_size(MAX_ANSWER_BYTES)
+        .max_decoding_message_size(MAX_RESPONSE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 #[derive(Clone)]
-struct Dial {
+struct Dialer {
     address: String,
     name: ServerName<'static>,
     tls: TlsConnector,
 }
 
-impl Dial {
+impl Dialer {
     fn new(context: &Context) -> Outcome<Self> {
-        let wrong = |what: String| Problem::new("context-unreadable", what).at("context file");
+        let invalid = |what: String| Problem::new("context-unreadable", what).at("context file");
         let (host, _) = context
             .server
             .rsplit_once(':')
-            .ok_or_else(|| wrong("`server` is not HOST:PORT".into()))?;
+            .ok_or_else(|| invalid("`server` is not HOST:PORT".into()))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| wrong("`server` names no valid host".into()))?;
+            .map_err(|_| invalid("`server` has an invalid host".into()))?;
         let config = quorate_pki::client_config(&context.material())
-            .map_err(|error| wrong(error.to_string()))?;
-        Ok(Dial {
+            .map_err(|error| invalid(error.to_string()))?;
+        Ok(Dialer {
             address: context.server.clone(),
             name,
             tls: TlsConnector::from(Arc::new(config)),
         })
     }
 
-    /// Why connections are closed without a word: a TLS 1.3 client learns that its certificate is refused when it
-    /// reads, and by then its first write may have failed. So this one reads first.
-    async fn ask_why(&self) -> Option<explain::Cause> {
+    /// Finds out why the server closes connections. A TLS 1.3 client learns of a rejected certificate only when it
+    /// reads, and its first write may fail before that. This probe therefore reads first.
+    async fn probe_rejection(&self) -> Option<cause::Cause> {
         let work = async { self.open().await?.read_u8().await };
-        match timeout(CONNECT_LIMIT, work).await {
-            Ok(Err(error)) => Some(explain::classify(&error)),
+        match timeout(CONNECT_TIMEOUT, work).await {
+            Ok(Err(error)) => Some(cause::classify(&error)),
             Ok(Ok(_)) | Err(_) => None,
         }
     }
@@ -101,62 +103,65 @@ impl Dial {
             stream.set_nodelay(true)?;
             self.tls.connect(self.name.clone(), stream).await
         };
-        timeout(CONNECT_LIMIT, work)
+        timeout(CONNECT_TIMEOUT, work)
             .await
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
-/// One call and its answer, within a limit.
+/// Awaits a response with a timeout.
 pub async fn call<T>(
     context: &Context,
     limit: Duration,
-    answer: impl Future<Output = Result<Response<T>, Status>>,
+    response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Outcome<T> {
-    match timeout(limit, answer).await {
+    match timeout(limit, response).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(failed(&status, context).await),
         Err(_) => Err(Failure::new(
             Exit::Unreachable,
             Problem::new(
                 "coordinator-silent",
-                format!("no answer within {} s", limit.as_secs()),
+                format!(
+                    "the coordinator did not respond within {} s",
+                    limit.as_secs()
+                ),
             )
             .at(context.server.clone())
-            .next("on the coordinator's machine: journalctl -u quorate-coordinator"),
+            .next("on the coordinator host: journalctl -u quorate-coordinator"),
         )),
     }
 }
 
-/// An answer that says no, or a connection that broke under the call.
+/// Converts an error response or a broken connection into a failure.
 pub async fn failed(status: &Status, context: &Context) -> Failure {
     let broken = matches!(
         status.code(),
         Code::Unavailable | Code::Unknown | Code::Internal
     );
     match status.source() {
-        // Only what happened on this side has a source; an answer of the coordinator has none.
+        // Only local errors have a source; a response from the coordinator has none.
         Some(source) if broken && status.details().is_empty() => {
-            unreachable(source, &context.server, Dial::new(context).ok().as_ref()).await
+            unreachable(source, &context.server, Dialer::new(context).ok().as_ref()).await
         }
         Some(_) | None => Failure::from_status(status),
     }
 }
 
-async fn unreachable(error: &(dyn Error + 'static), server: &str, dial: Option<&Dial>) -> Failure {
-    let mut cause = explain::classify(error);
-    let mut detail = Vec::new();
-    let mut next = Some(error);
-    while let Some(link) = next {
-        detail.push(link.to_string());
-        next = link.source();
-    }
-    if let (explain::Cause::Closed, Some(dial)) = (&cause, dial) {
-        cause = dial.ask_why().await.unwrap_or(cause);
+async fn unreachable(
+    error: &(dyn Error + 'static),
+    server: &str,
+    dialer: Option<&Dialer>,
+) -> Failure {
+    let mut cause = cause::classify(error);
+    let chain = std::iter::successors(Some(error), |&link| link.source());
+    let detail = chain.map(ToString::to_string).collect();
+    if let (cause::Cause::Closed, Some(dialer)) = (&cause, dialer) {
+        cause = dialer.probe_rejection().await.unwrap_or(cause);
     }
     Failure {
         exit: Exit::Unreachable,
-        problems: vec![explain::problem(&cause, server)],
+        problems: vec![cause::problem(&cause, server)],
         detail,
     }
 }

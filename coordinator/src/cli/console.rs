@@ -1,26 +1,26 @@
-//! Where output goes: data to standard output, everything else to standard error.
+//! The process's streams. Results go to standard output and everything else to standard error.
 
 use super::exit::Exit;
 use super::failure::{self, Failure, Outcome};
-use super::text::Look;
-use super::text::look::{ColorVariables, wants_color};
+use super::text::Style;
+use super::text::style::{ColorVariables, wants_color};
 use crate::clock;
 use quorate_proto::v1::Problem;
-use std::io::{self, BufRead, ErrorKind, IsTerminal, Write};
+use std::io::{self, BufRead, ErrorKind, IsTerminal, Read, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Longest answer to a question: any node's name and more.
+/// The longest accepted answer to a prompt. Any node name fits.
 const MAX_ANSWER: u64 = 1024;
 
 pub struct Console {
     out: Stream,
     err: Stream,
     input: Mutex<Box<dyn BufRead + Send>>,
-    /// Someone sits at the keyboard.
+    /// Standard input and standard error are terminals, so prompts work.
     pub interactive: bool,
     /// Standard error can redraw lines.
     pub live: bool,
-    /// Standard output can be cleared and drawn anew.
+    /// Standard output can be cleared and redrawn.
     pub redraws: bool,
     pub quiet: bool,
     pub verbose: bool,
@@ -33,7 +33,6 @@ pub struct Stream {
 }
 
 impl Console {
-    /// The process's own streams.
     pub fn of_process(no_color: bool, quiet: bool, verbose: bool) -> Self {
         let variables = ColorVariables::from_process();
         let (out, err) = (io::stdout(), io::stderr());
@@ -75,61 +74,60 @@ impl Console {
         }
     }
 
-    pub fn out_look(&self, wide: bool) -> Look {
-        self.out.look(wide)
+    pub fn out_style(&self, wide: bool) -> Style {
+        self.out.style(wide)
     }
 
-    pub fn err_look(&self) -> Look {
-        self.err.look(false)
+    pub fn err_style(&self) -> Style {
+        self.err.style(false)
     }
 
-    /// What was asked for. A reader that went away ends the command without a complaint, as `head` expects.
-    pub fn data(&self, text: &str) -> Outcome<()> {
+    /// Prints a result. A closed pipe ends the command silently, as `head` expects.
+    pub fn print(&self, text: &str) -> Outcome<()> {
         let mut writer = lock(&self.out.writer);
         let result = writer
             .write_all(text.as_bytes())
             .and_then(|()| writer.flush());
         match result {
             Ok(()) => Ok(()),
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(Failure {
-                exit: Exit::Ok,
-                problems: Vec::new(),
-                detail: Vec::new(),
-            }),
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => {
+                Err(Failure::all(Exit::Ok, Vec::new()))
+            }
             Err(error) => Err(Problem::new("output-failed", error.to_string())
                 .at("standard output")
                 .into()),
         }
     }
 
-    /// A note for people; its text must be clean. Silent with `-q`.
+    /// Prints a note unless `--quiet` is set. The caller must escape untrusted text.
     pub fn note(&self, text: impl AsRef<str>) {
         if !self.quiet {
-            self.say(text.as_ref());
+            self.alert(text.as_ref());
         }
     }
 
-    pub fn complain(&self, failure: &Failure) {
-        let text = failure::render(failure, self.verbose, &self.err_look());
-        self.say(text.trim_end_matches('\n'));
+    pub fn print_error(&self, failure: &Failure) {
+        let text = failure::render(failure, self.verbose, &self.err_style());
+        self.alert(text.trim_end_matches('\n'));
     }
 
-    /// One line to standard error even with `-q`: errors and questions. Where that fails nothing can be said.
-    pub fn say(&self, text: &str) {
+    /// Prints a line to standard error, even with `--quiet`. A write error cannot be reported anywhere.
+    pub fn alert(&self, text: &str) {
         if !text.is_empty() {
             let _ = writeln!(lock(&self.err.writer), "{text}");
         }
     }
 
-    /// Asks; an end of input is an empty answer.
-    pub fn ask(&self, question: &str) -> Outcome<String> {
+    /// Reads one line. End of input counts as an empty answer.
+    pub fn prompt(&self, question: &str) -> Outcome<String> {
         {
             let mut err = lock(&self.err.writer);
             let _ = write!(err, "{question} ").and_then(|()| err.flush());
         }
         let mut answer = String::new();
         let mut input = lock(&self.input);
-        io::Read::take(&mut *input, MAX_ANSWER)
+        (&mut *input)
+            .take(MAX_ANSWER)
             .read_line(&mut answer)
             .map_err(|error| {
                 Problem::new("input-failed", error.to_string()).at("standard input")
@@ -137,18 +135,18 @@ impl Console {
         Ok(answer.trim().to_owned())
     }
 
-    /// All of standard input, for `-f -`.
+    /// Reads all of standard input, for `-f -`.
     pub fn read_input(&self, limit: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut input = lock(&self.input);
-        io::Read::read_to_end(&mut io::Read::take(&mut *input, limit), &mut bytes)?;
+        (&mut *input).take(limit).read_to_end(&mut bytes)?;
         Ok(bytes)
     }
 }
 
 impl Stream {
-    fn look(&self, wide: bool) -> Look {
-        Look {
+    fn style(&self, wide: bool) -> Style {
+        Style {
             color: self.color,
             width: self.width,
             wide,
@@ -186,23 +184,23 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_left_is_no_failure_but_a_full_disk_is() {
-        for (kind, exit, said) in [
+    fn closed_pipe_succeeds_and_full_disk_fails() {
+        for (kind, exit, problems) in [
             (ErrorKind::BrokenPipe, Exit::Ok, 0),
             (ErrorKind::StorageFull, Exit::Failure, 1),
         ] {
             let console = Console::of_test(to(Broken(kind)), to(io::sink()), "");
-            let failure = console.data("x").unwrap_err();
-            assert_eq!((failure.exit, failure.problems.len()), (exit, said));
+            let failure = console.print("x").unwrap_err();
+            assert_eq!((failure.exit, failure.problems.len()), (exit, problems));
         }
     }
 
     #[test]
     fn answers_are_bounded_and_may_be_missing() {
         let console = |input| Console::of_test(to(io::sink()), to(io::sink()), input);
-        assert_eq!(console(" yes \nmore").ask("?").unwrap(), "yes");
-        assert_eq!(console("").ask("?").unwrap(), "");
+        assert_eq!(console(" yes \nmore").prompt("?").unwrap(), "yes");
+        assert_eq!(console("").prompt("?").unwrap(), "");
         let long: &'static str = Box::leak("y".repeat(5000).into_boxed_str());
-        assert_eq!(console(long).ask("?").unwrap().len() as u64, MAX_ANSWER);
+        assert_eq!(console(long).prompt("?").unwrap().len() as u64, MAX_ANSWER);
     }
 }

@@ -1,30 +1,32 @@
-//! The context file: which coordinator, and who we are to it.
+//! The context file, which holds the coordinator's address and the user's credentials.
 
 use super::failure::Outcome;
 use super::files;
-use super::text::yaml::to_yaml;
+
 use super::text::{clean, units};
 use crate::clock;
 use quorate_pki::{Identity, TlsMaterial};
 use quorate_proto::v1::Problem;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_saphyr::DoubleQuoted;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Written by `quorate init` for root on the coordinator's own machine.
+/// Root's context on the coordinator host, written by `quorate init`.
 pub const SYSTEM_CONTEXT: &str = "/etc/quorate/context.yaml";
-/// Five certificates of each kind would fit.
+/// Leaves room for five certificates in each field.
 const MAX_CONTEXT_BYTES: u64 = 64 * 1024;
-/// Once less than this part of its life is left a certificate is said to end: five weeks ahead of a year's, three days of a month's.
-const SOON_PART: i64 = 10;
+/// The CLI warns when less than 1/N of a certificate's lifetime is left: five weeks of a year, or three days of a
+/// month.
+const WARN_FRACTION: i64 = 10;
 
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
     #[serde(default)]
     pub name: String,
-    /// host:port of the operators' service.
+    /// `host:port` of the operator API.
     pub server: String,
     pub ca_pem: String,
     pub cert_pem: String,
@@ -54,7 +56,7 @@ impl Context {
         }
     }
 
-    /// The name in our certificate, such as `root`; empty if it has none.
+    /// The user name in the certificate, such as `root`, or an empty string.
     pub fn user(&self) -> String {
         let certificate = quorate_pki::inspect_pem(&self.cert_pem).unwrap_or_default();
         let uri = certificate.first().and_then(|info| info.uris.first());
@@ -63,8 +65,8 @@ impl Context {
             .unwrap_or_default()
     }
 
-    /// Refuses a certificate that has ended before the coordinator does, in words that help.
-    pub fn check_dates(&self, now_ms: i64) -> Result<(), Problem> {
+    /// Rejects an expired certificate locally, with a clearer error than the TLS handshake would give.
+    pub fn check_expiry(&self, now_ms: i64) -> Result<(), Problem> {
         let certificates = quorate_pki::inspect_pem(&self.cert_pem)
             .map_err(|error| Problem::new("context-unreadable", error.to_string()))?;
         let Some(end) = certificates.first().map(|info| info.not_after) else {
@@ -76,21 +78,22 @@ impl Context {
         }
         let when = units::rfc3339(end_ms);
         Err(
-            Problem::new("certificate-expired", format!("your certificate ended on {when}"))
+            Problem::new("certificate-expired", format!("your certificate expired at {when}"))
                 .because("it was not renewed in time, or this machine's clock is wrong")
-                .next("let an admin make a new one: quorate user create NAME --role ROLE -o context.yaml\nif there is none left: man quorate-recovery"),
+                .next("ask an admin for a new one: quorate user create NAME --role ROLE -o context.yaml\nif no admin has a valid certificate, see quorate-recovery(7)"),
         )
     }
 
-    /// To be said while it is still good for making the next one: a lone admin has nobody to ask afterwards.
-    pub fn ends_soon(&self, now_ms: i64) -> Option<String> {
+    /// Warns while the certificate can still issue its successor, because a sole admin has no one to ask afterwards.
+    pub fn expiry_warning(&self, now_ms: i64) -> Option<String> {
         let certificates = quorate_pki::inspect_pem(&self.cert_pem).ok()?;
-        let own = certificates.first()?;
-        let [begin, end] = [own.not_before, own.not_after].map(|at| units::ms(clock::to_unix(at)));
+        let leaf = certificates.first()?;
+        let [begin, end] =
+            [leaf.not_before, leaf.not_after].map(|at| units::ms(clock::to_unix(at)));
         let left = end.saturating_sub(now_ms);
-        (left < end.saturating_sub(begin) / SOON_PART).then(|| {
+        (left < end.saturating_sub(begin) / WARN_FRACTION).then(|| {
             format!(
-                "your certificate ends {}; an admin makes the next one: quorate user create {} --role ROLE -o FILE --force",
+                "warning: your certificate expires {}; an admin can renew it: quorate user create {} --role ROLE -o FILE --force",
                 units::relative(now_ms, end),
                 clean(&self.user())
             )
@@ -98,41 +101,45 @@ impl Context {
     }
 
     pub fn to_file_text(&self) -> Zeroizing<String> {
-        // Not through serde: a zeroized key must not leave copies of itself in a JSON value.
-        let head = serde_json::json!({
-            "ca_pem": self.ca_pem,
-            "cert_pem": self.cert_pem,
-            "name": self.name,
-            "server": self.server,
-        });
-        let mut text = Zeroizing::new(to_yaml(&head));
-        text.push_str("key_pem: |\n");
-        for line in self.key_pem.lines() {
-            text.push_str("  ");
-            text.push_str(line);
-            text.push('\n');
+        // The fields are borrowed, so that the key is not copied into memory that is never zeroized.
+        #[derive(Serialize)]
+        struct File<'a> {
+            ca_pem: &'a str,
+            cert_pem: &'a str,
+            name: &'a str,
+            server: DoubleQuoted<&'a str>,
+            key_pem: &'a str,
         }
+        let file = File {
+            ca_pem: &self.ca_pem,
+            cert_pem: &self.cert_pem,
+            name: &self.name,
+            server: DoubleQuoted(&self.server),
+            key_pem: &self.key_pem,
+        };
+        let mut text = Zeroizing::new(String::new());
+        serde_saphyr::to_fmt_writer(&mut *text, &file).expect("strings always serialize");
         text
     }
 }
 
-/// Where contexts are looked for.
+/// The paths at which to look for a context file.
 #[derive(Clone, Debug, Default)]
-pub struct Places {
+pub struct ContextPaths {
     /// `--context` or `QUORATE_CONTEXT`.
     pub explicit: Option<PathBuf>,
     pub config_home: Option<PathBuf>,
     pub system: PathBuf,
 }
 
-impl Places {
+impl ContextPaths {
     pub fn of_process(explicit: Option<PathBuf>) -> Self {
         let var = |name| {
             std::env::var_os(name)
                 .filter(|v| !v.is_empty())
                 .map(PathBuf::from)
         };
-        Places {
+        ContextPaths {
             explicit,
             config_home: var("XDG_CONFIG_HOME").or_else(|| var("HOME").map(|h| h.join(".config"))),
             system: PathBuf::from(SYSTEM_CONTEXT),
@@ -153,32 +160,34 @@ impl Places {
     }
 }
 
-pub fn load(places: &Places) -> Outcome<Context> {
-    let candidates = places.candidates();
+pub fn load(paths: &ContextPaths) -> Outcome<Context> {
+    let candidates = paths.candidates();
     for path in &candidates {
-        if path.exists() || places.explicit.is_some() {
+        if path.exists() || paths.explicit.is_some() {
             return Ok(read(path)?);
         }
     }
     let tried: Vec<String> = candidates.iter().map(|p| p.display().to_string()).collect();
-    Err(Problem::new("context-missing", "no context file: which coordinator, and who are you?")
+    Err(Problem::new("context-missing", "no context file found")
         .at(tried.join(", "))
-        .next("on the coordinator's machine use sudo; elsewhere copy the file that `quorate user create` wrote and name it by --context")
+        .next("on the coordinator host, use sudo; elsewhere, pass the file from `quorate user create` with --context")
         .into())
 }
 
 fn read(path: &Path) -> Result<Context, Problem> {
     let text = files::read_text(path, MAX_CONTEXT_BYTES).map_err(|problem| {
-        problem.next("name another file by --context; on the coordinator's machine use sudo")
+        problem.next("pass another file with --context, or use sudo on the coordinator host")
     })?;
     let text = Zeroizing::new(text);
-    // The parser's message may quote the file, and with it the key; its place is enough.
+    // Report only the location, because the parser's message could quote the private key.
     serde_saphyr::from_str(&text).map_err(|error| {
-        let place = error.location().map(|at| format!(", line {}", at.line()));
-        Problem::new("context-unreadable", "this is not a context file")
-            .at(format!("{}{}", path.display(), place.unwrap_or_default()))
-            .because("it needs exactly: name, server, ca_pem, cert_pem, key_pem")
-            .next("let an admin write a new one: quorate user create NAME --role ROLE -o context.yaml")
+        let line = error.location().map(|at| format!(", line {}", at.line()));
+        Problem::new("context-unreadable", "invalid context file")
+            .at(format!("{}{}", path.display(), line.unwrap_or_default()))
+            .because("expected exactly these fields: name, server, ca_pem, cert_pem, key_pem")
+            .next(
+                "ask an admin for a new one: quorate user create NAME --role ROLE -o context.yaml",
+            )
     })
 }
 
@@ -199,38 +208,50 @@ mod tests {
     }
 
     #[test]
-    fn written_and_read_back() {
+    fn round_trips_in_the_released_format() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("context.yaml");
         std::fs::write(&path, sample().to_file_text().as_bytes()).unwrap();
-        let places = Places {
+        let paths = ContextPaths {
             explicit: Some(path),
-            ..Places::default()
+            ..ContextPaths::default()
         };
-        let back = load(&places).unwrap();
-        assert_eq!(back.server, sample().server);
-        assert_eq!(back.key_pem, sample().key_pem);
-        assert_eq!(
-            (back.ca_pem, back.cert_pem),
-            (sample().ca_pem, sample().cert_pem)
-        );
+        let back = load(&paths).unwrap();
+        let expected = "\
+ca_pem: |
+  -----BEGIN CERTIFICATE-----
+  Q0E=
+  -----END CERTIFICATE-----
+cert_pem: |
+  -----BEGIN CERTIFICATE-----
+  Q0U=
+  -----END CERTIFICATE-----
+name: lab
+server: \"[fd00::1]:7443\"
+key_pem: |
+  -----BEGIN PRIVATE KEY-----
+  S0VZ
+  -----END PRIVATE KEY-----
+";
+        assert_eq!(*sample().to_file_text(), expected);
+        assert_eq!(*back.to_file_text(), expected);
         assert!(!format!("{:?}", sample()).contains("S0VZ"));
     }
 
     #[test]
-    fn own_before_system_and_missing_says_where() {
+    fn user_context_precedes_system_context() {
         let folder = tempfile::tempdir().unwrap();
         let home = folder.path().join("config");
-        let places = Places {
+        let paths = ContextPaths {
             explicit: None,
             config_home: Some(home.clone()),
             system: folder.path().join("system.yaml"),
         };
-        let missing = load(&places).unwrap_err();
+        let missing = load(&paths).unwrap_err();
         assert_eq!(missing.problems[0].code, "context-missing");
         assert!(missing.problems[0].r#where.contains("system.yaml"));
-        std::fs::write(&places.system, sample().to_file_text().as_bytes()).unwrap();
-        assert_eq!(load(&places).unwrap().name, "lab");
+        std::fs::write(&paths.system, sample().to_file_text().as_bytes()).unwrap();
+        assert_eq!(load(&paths).unwrap().name, "lab");
         std::fs::create_dir_all(home.join("quorate")).unwrap();
         let own = Context {
             name: "own".into(),
@@ -241,7 +262,7 @@ mod tests {
             own.to_file_text().as_bytes(),
         )
         .unwrap();
-        assert_eq!(load(&places).unwrap().name, "own");
+        assert_eq!(load(&paths).unwrap().name, "own");
     }
 
     #[test]

@@ -5,40 +5,35 @@ use tonic::Code;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    Ok,
-    Failure,
-    Usage,
-    /// Changes are pending, or something is not healthy.
-    Pending,
-    Unreachable,
-    /// A safety rule said no; nothing was changed.
-    Refused,
-    /// The time was up or the watcher left; the operation goes on.
-    StillRunning,
-    /// Refused: a removal would cost the quorum.
-    Quorum,
+    Ok = 0,
+    Failure = 1,
+    Usage = 2,
+    /// Changes are pending, or something is unhealthy.
+    Pending = 3,
+    Unreachable = 4,
+    /// A safety rule refused the request, and nothing was changed.
+    Refused = 5,
+    /// The command timed out or detached while the operation continues.
+    StillRunning = 6,
+    /// A removal was refused because the cluster would lose quorum.
+    Quorum = 7,
 }
 
 impl Exit {
     pub fn code(self) -> u8 {
-        match self {
-            Exit::Ok => 0,
-            Exit::Failure => 1,
-            Exit::Usage => 2,
-            Exit::Pending => 3,
-            Exit::Unreachable => 4,
-            Exit::Refused => 5,
-            Exit::StillRunning => 6,
-            Exit::Quorum => 7,
-        }
+        self as u8
     }
 
-    /// From what the coordinator answered.
+    pub fn of_health(healthy: bool) -> Exit {
+        if healthy { Exit::Ok } else { Exit::Pending }
+    }
+
+    /// The exit code for an error response.
     pub fn of(code: Code, problem: &Problem) -> Exit {
         if is_quorum_loss(problem) {
             return Exit::Quorum;
         }
-        // Aborted: somebody else was faster, and so nothing was done.
+        // `Aborted` means that a concurrent change won, so this request changed nothing.
         if is_refusal(problem) || code == Code::Aborted {
             Exit::Refused
         } else if code == Code::Unavailable {
@@ -51,44 +46,43 @@ impl Exit {
     }
 }
 
-/// Problems of safety rules carry codes that begin so.
+/// Whether the problem comes from a safety rule.
 pub fn is_refusal(problem: &Problem) -> bool {
     problem.code.starts_with("refused")
 }
 
-/// A removal that the members left could not decide without.
 pub fn is_quorum_loss(problem: &Problem) -> bool {
     problem.code == "refused-quorum-loss"
 }
 
-/// Part of `--help` and of the manual.
+/// The footer of `--help` and of the main man page.
 pub const HELP: &str = "\
 Exit codes:
-  0  done, or nothing to do
-  1  failed
-  2  wrong usage
-  3  changes are pending, or something is not healthy
-  4  the coordinator cannot be reached
-  5  refused by a safety rule; nothing was changed
-  6  not finished in time or detached; the operation goes on
-  7  refused: without the node the cluster would lose its quorum
+  0  Success, or nothing to do
+  1  Failure
+  2  Invalid usage
+  3  Changes are pending, or something is unhealthy
+  4  The coordinator is unreachable
+  5  Refused by a safety rule; nothing was changed
+  6  Timed out or detached; the operation continues
+  7  Refused because the cluster would lose quorum
 
 Environment:
-  QUORATE_CONTEXT  file with the coordinator's address and your certificate
-  NO_COLOR, CLICOLOR_FORCE, TERM=dumb  as usual
+  QUORATE_CONTEXT                      Path to the context file
+  NO_COLOR, CLICOLOR_FORCE, TERM=dumb  Disable or force colored output
 
-Manuals, such as `man 7 quorate-node`:
-  files     quorate-cluster-file(5), quorate-coordinator-file(5)
-  changes   quorate-cluster(7), quorate-endpoint(7), quorate-node(7)
-  failures  quorate-troubleshooting(7), quorate-drill(7), quorate-recovery(7)
-  figures   quorate-metrics(7), quorate-limits(7)";
+Man pages (for example, `man 7 quorate-node`):
+  Files       quorate-cluster-file(5), quorate-coordinator-file(5)
+  Operations  quorate-cluster(7), quorate-endpoint(7), quorate-node(7)
+  Failures    quorate-troubleshooting(7), quorate-drill(7), quorate-recovery(7)
+  Monitoring  quorate-metrics(7), quorate-limits(7)";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn answers_to_exit_codes() {
+    fn maps_responses_to_exit_codes() {
         for (code, problem, want) in [
             (Code::InvalidArgument, "file-invalid", 1),
             (Code::NotFound, "cluster-unknown", 1),

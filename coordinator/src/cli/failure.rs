@@ -1,8 +1,8 @@
-//! Why a command did not do what it was asked: problems for people, and the exit code.
+//! A failed command: the problems to print and the exit code.
 
 use super::exit::Exit;
-use super::text::escape::clean_lines;
-use super::text::{Look, Tone, clean};
+
+use super::text::{Style, Tone, clean};
 use prost::Message;
 use quorate_proto::v1::Problem;
 use tonic::Status;
@@ -10,7 +10,7 @@ use tonic::Status;
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub exit: Exit,
-    /// Empty when there is nothing to say, as when the reader of our output went away.
+    /// Empty if there is nothing to print, as after a closed pipe.
     pub problems: Vec<Problem>,
     /// Shown with `-v`.
     pub detail: Vec<String>,
@@ -20,18 +20,26 @@ pub type Outcome<T> = Result<T, Failure>;
 
 impl Failure {
     pub fn new(exit: Exit, problem: Problem) -> Self {
+        Failure::all(exit, vec![problem])
+    }
+
+    pub fn all(exit: Exit, problems: Vec<Problem>) -> Self {
         Failure {
             exit,
-            problems: vec![problem],
+            problems,
             detail: Vec::new(),
         }
     }
 
-    /// An answer of the coordinator. Its details carry the problem; without them code and message remain.
+    pub fn usage(what: &str, next: &str) -> Self {
+        Failure::new(Exit::Usage, Problem::new("usage", what).next(next))
+    }
+
+    /// Converts an error response. Its details hold the problem; without them, the code and message are used.
     pub fn from_status(status: &Status) -> Self {
         let problem = decode(status).unwrap_or_else(|| Problem {
             code: format!("grpc-{}", i32::from(status.code())),
-            what: format!("the coordinator answered: {}", describe(status)),
+            what: format!("the coordinator returned an error: {}", describe(status)),
             ..Problem::default()
         });
         Failure {
@@ -64,27 +72,27 @@ fn describe(status: &Status) -> String {
     }
 }
 
-/// `error: WHAT` and, indented, where, cause and next.
-pub fn render(failure: &Failure, verbose: bool, look: &Look) -> String {
+/// Formats each problem as `error: WHAT`, followed by indented where, cause and next lines.
+pub fn render(failure: &Failure, verbose: bool, style: &Style) -> String {
     let mut out = String::new();
     for problem in &failure.problems {
-        out.push_str(&look.paint(Tone::Bad, "error:"));
+        out.push_str(&style.paint(Tone::Bad, "error:"));
         out.push(' ');
-        out.push_str(&problem_lines(problem, "  ", look));
+        out.push_str(&problem_lines(problem, "  ", style));
     }
     if verbose {
         for line in &failure.detail {
-            out.push_str(&look.paint(Tone::Dim, format!("  detail: {}", clean(line))));
+            out.push_str(&style.paint(Tone::Dim, format!("  detail: {}", clean(line))));
             out.push('\n');
         }
     }
     out
 }
 
-/// The problem without a heading; all lines but the first are indented.
-pub fn problem_lines(problem: &Problem, indent: &str, look: &Look) -> String {
+/// Formats a problem without a prefix, indenting every line but the first.
+pub fn problem_lines(problem: &Problem, indent: &str, style: &Style) -> String {
     let mut out = String::new();
-    for (at, line) in clean_lines(&problem.what).into_iter().enumerate() {
+    for (at, line) in problem.what.lines().map(clean).enumerate() {
         if at > 0 {
             out.push_str(indent);
         }
@@ -96,10 +104,10 @@ pub fn problem_lines(problem: &Problem, indent: &str, look: &Look) -> String {
         ("cause: ", &problem.cause),
         ("next:  ", &problem.next),
     ] {
-        for (at, line) in clean_lines(text).into_iter().enumerate() {
+        for (at, line) in text.lines().map(clean).enumerate() {
             let label = if at == 0 { label } else { "       " };
             out.push_str(indent);
-            out.push_str(&look.paint(Tone::Dim, label));
+            out.push_str(&style.paint(Tone::Dim, label));
             out.push_str(&line);
             out.push('\n');
         }
@@ -111,13 +119,6 @@ pub fn problem_lines(problem: &Problem, indent: &str, look: &Look) -> String {
 mod tests {
     use super::*;
     use tonic::Code;
-
-    const LOOK: Look = Look {
-        color: false,
-        width: None,
-        wide: false,
-        now_ms: 0,
-    };
 
     #[test]
     fn the_problem_comes_from_the_details() {
@@ -133,7 +134,7 @@ mod tests {
         let failure = Failure::from_status(&status);
         assert_eq!(failure.exit, Exit::Refused);
         assert_eq!(
-            render(&failure, false, &LOOK),
+            render(&failure, false, &Style::default()),
             "error: quorum would be lost\n\
              \x20 where: cluster prod\n\
              \x20 cause: 2 of 3 voters are healthy\n\
@@ -141,21 +142,21 @@ mod tests {
              \x20        quorate check prod\n"
         );
         assert!(
-            render(&failure, true, &LOOK)
+            render(&failure, true, &Style::default())
                 .ends_with("  detail: status FailedPrecondition: ignored\n")
         );
     }
 
     #[test]
-    fn code_and_message_remain() {
-        // google.rpc.Status in place of our problem: its first field has another type.
+    fn falls_back_to_code_and_message() {
+        // The second case is a `google.rpc.Status`, whose first field has another type than `Problem`'s.
         for details in [&b""[..], b"\x08\x05\x12\x01x", b"garbage", b"\x12\x00"] {
             let status = Status::with_details(Code::Internal, "disk", details.to_vec().into());
             let failure = Failure::from_status(&status);
             assert_eq!(failure.exit, Exit::Failure);
             assert_eq!(
-                render(&failure, false, &LOOK),
-                "error: the coordinator answered: disk\n"
+                render(&failure, false, &Style::default()),
+                "error: the coordinator returned an error: disk\n"
             );
         }
         let empty = Failure::from_status(&Status::new(Code::NotFound, ""));
@@ -163,9 +164,13 @@ mod tests {
     }
 
     #[test]
-    fn hostile_text_is_escaped() {
-        let failure = Failure::from(Problem::new("x", "a\x1b]0;t\x07b").next("c\u{202e}d"));
-        let text = render(&failure, true, &LOOK);
-        assert_eq!(text, "error: a\\u{1b}]0;t\\u{7}b\n  next:  c\\u{202e}d\n");
+    fn control_characters_are_escaped() {
+        let failure =
+            Failure::from(Problem::new("x", "a\x1b]0;t\x07b").next("c\u{202e}d\r\ne\x07"));
+        let text = render(&failure, true, &Style::default());
+        assert_eq!(
+            text,
+            "error: a\\u{1b}]0;t\\u{7}b\n  next:  c\\u{202e}d\n         e\\u{7}\n"
+        );
     }
 }

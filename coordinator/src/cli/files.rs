@@ -1,29 +1,27 @@
-//! Files that we read and write for the operator.
+//! Reads and writes the user's local files.
 
 use crate::files::problem;
 use quorate_proto::v1::Problem;
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use tempfile::NamedTempFile;
 
-/// Only the owner: the files hold private keys.
-pub const PRIVATE: u32 = 0o600;
 pub const PRIVATE_FOLDER: u32 = 0o700;
 
-/// A regular file of UTF-8 text, at most `limit` bytes.
+/// Reads a regular UTF-8 file of at most `limit` bytes.
 pub fn read_text(path: &Path, limit: u64) -> Result<String, Problem> {
     let fail = |error: std::io::Error| problem("read", path, &error);
     let file = File::options()
         .read(true)
-        // A pipe without a writer must not keep us.
+        // Opening a FIFO without a writer must not block.
         .custom_flags(nix::fcntl::OFlag::O_NONBLOCK.bits())
         .open(path)
         .map_err(fail)?;
     if !file.metadata().map_err(fail)?.is_file() {
         return Err(
-            Problem::new("file-unreadable", "this is not a regular file")
-                .at(path.display().to_string()),
+            Problem::new("file-unreadable", "not a regular file").at(path.display().to_string())
         );
     }
     let mut bytes = Vec::new();
@@ -31,7 +29,7 @@ pub fn read_text(path: &Path, limit: u64) -> Result<String, Problem> {
     decode(bytes, limit).map_err(|problem| problem.at(path.display().to_string()))
 }
 
-/// Bounded and UTF-8, or a problem without a place.
+/// Checks the size and the encoding. The caller adds the location to the problem.
 pub fn decode(bytes: Vec<u8>, limit: u64) -> Result<String, Problem> {
     if bytes.len() as u64 > limit {
         return Err(Problem::new(
@@ -39,56 +37,90 @@ pub fn decode(bytes: Vec<u8>, limit: u64) -> Result<String, Problem> {
             format!("larger than {}", super::text::units::bytes(limit)),
         ));
     }
-    String::from_utf8(bytes).map_err(|_| Problem::new("file-unreadable", "this is not UTF-8 text"))
+    String::from_utf8(bytes).map_err(|_| Problem::new("file-unreadable", "not valid UTF-8"))
 }
 
-/// Writes a file that only the owner can read, whole or not at all. An existing one stays unless `force`.
-pub fn write_private(path: &Path, content: &[u8], force: bool) -> Result<(), Problem> {
-    let fail = |error: std::io::Error| problem("write", path, &error);
-    let folder = folder_of(path);
-    let mut file = tempfile::Builder::new()
-        .prefix(".quorate-")
-        .permissions(Permissions::from_mode(PRIVATE))
-        .tempfile_in(&folder)
-        .map_err(fail)?;
-    file.write_all(content).map_err(fail)?;
-    file.as_file().sync_all().map_err(fail)?;
-    let persisted = if force {
-        file.persist(path)
-    } else {
-        file.persist_noclobber(path)
-    };
-    match persisted {
-        Ok(_) => File::open(&folder).and_then(|f| f.sync_all()).map_err(fail),
-        Err(error) if error.error.kind() == ErrorKind::AlreadyExists => Err(exists(path)),
-        Err(error) => Err(problem("write", path, &error.error)),
+/// A file for secrets. It has mode 0600 and appears under its name only when it is complete.
+pub struct PrivateFile {
+    path: PathBuf,
+    force: bool,
+    /// Deleted on drop, unless it is committed.
+    pub temporary: NamedTempFile,
+}
+
+impl PrivateFile {
+    /// Fails if the file exists, unless `force` is set.
+    pub fn create(file: &Path, force: bool) -> Result<Self, Problem> {
+        if file.exists() && !force {
+            return Err(exists(file));
+        }
+        let fail = |error| problem("write", file, &error);
+        let path = std::path::absolute(file).map_err(fail)?;
+        let temporary = NamedTempFile::with_prefix_in(".quorate-", folder(&path)).map_err(fail)?;
+        Ok(PrivateFile {
+            path,
+            force,
+            temporary,
+        })
     }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Problem> {
+        let written = self.temporary.as_file_mut().write_all(bytes);
+        written.map_err(|error| problem("write", &self.path, &error))
+    }
+
+    pub fn sync(&self) -> Result<(), Problem> {
+        let synced = self.temporary.as_file().sync_all();
+        synced.map_err(|error| problem("write", &self.path, &error))
+    }
+
+    pub fn commit(self) -> Result<(), Problem> {
+        self.sync()?;
+        let path = &self.path;
+        let fail = |error| problem("write", path, &error);
+        let persisted = match self.force {
+            true => self.temporary.persist(path),
+            false => self.temporary.persist_noclobber(path),
+        };
+        match persisted {
+            Ok(_) => File::open(folder(path))
+                .and_then(|it| it.sync_all())
+                .map_err(fail),
+            Err(error) if error.error.kind() == ErrorKind::AlreadyExists => Err(exists(path)),
+            Err(error) => Err(fail(error.error)),
+        }
+    }
+}
+
+pub fn write_private(path: &Path, content: &[u8], force: bool) -> Result<(), Problem> {
+    let mut file = PrivateFile::create(path, force)?;
+    file.write(content)?;
+    file.commit()
 }
 
 pub fn exists(path: &Path) -> Problem {
-    Problem::new(
-        "file-exists",
-        "the file is there already; it was left as it is",
-    )
-    .at(path.display().to_string())
-    .next("name another one, or add --force to replace it")
+    Problem::new("file-exists", "the file already exists")
+        .at(path.display().to_string())
+        .next("choose another path, or add --force to overwrite it")
 }
 
-fn folder_of(path: &Path) -> PathBuf {
-    match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder.to_owned(),
-        Some(_) | None => PathBuf::from("."),
-    }
+fn folder(absolute: &Path) -> &Path {
+    absolute.parent().unwrap_or(Path::new("/"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::files::make_folder;
-    use std::fs;
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn private_and_never_over_another() {
+    fn private_files_are_overwritten_only_by_force() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("deep/a.key");
         make_folder(path.parent().unwrap(), PRIVATE_FOLDER).unwrap();
@@ -100,7 +132,7 @@ mod tests {
         write_private(&path, b"two", true).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"two");
         let mode = |p: &Path| fs::metadata(p).unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode(&path), PRIVATE);
+        assert_eq!(mode(&path), 0o600);
         assert_eq!(mode(path.parent().unwrap()), PRIVATE_FOLDER);
     }
 

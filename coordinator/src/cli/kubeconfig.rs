@@ -1,4 +1,4 @@
-//! Kubeconfig files: a new one, or entries merged into one that people already use.
+//! Writes a new kubeconfig, or merges credentials into an existing one.
 
 use super::files::{self, PRIVATE_FOLDER};
 use super::text::yaml::to_yaml;
@@ -9,12 +9,12 @@ use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Hundreds of clusters with their certificates fit.
+/// Leaves room for hundreds of clusters with their certificates.
 const MAX_KUBECONFIG_BYTES: u64 = 4 * 1024 * 1024;
 
-/// What it takes to reach a cluster as somebody.
+/// A user's credentials for a cluster.
 #[derive(Clone, Default)]
-pub struct Access {
+pub struct Credentials {
     pub cluster: String,
     pub user: String,
     pub server: String,
@@ -23,8 +23,8 @@ pub struct Access {
     pub key_pem: Zeroizing<String>,
 }
 
-impl Access {
-    /// Several people's access to one cluster may lie in one file.
+impl Credentials {
+    /// Includes the user, because one file can hold several users of a cluster.
     fn user_entry(&self) -> String {
         format!("{}@{}", self.user, self.cluster)
     }
@@ -56,47 +56,45 @@ impl Access {
     }
 }
 
-/// A file of its own.
-pub fn text(access: &Access) -> String {
-    to_yaml(&fresh(access))
-}
-
-fn fresh(access: &Access) -> Value {
+/// A standalone kubeconfig.
+pub fn text(credentials: &Credentials) -> String {
     let mut config = json!({
         "apiVersion": "v1",
         "kind": "Config",
         "preferences": {},
-        "current-context": access.cluster,
+        "current-context": credentials.cluster,
     });
-    if let Value::Object(map) = &mut config {
-        for (list, entry) in access.entries() {
-            map.insert(list.to_owned(), json!([entry]));
-        }
+    for (list, entry) in credentials.entries() {
+        config[list] = json!([entry]);
     }
-    config
+    to_yaml(&config)
 }
 
-/// Merges into the file, which is made if it is missing. Returns where the former one was kept.
-pub fn merge_file(path: &Path, access: &Access, force: bool) -> Result<Option<PathBuf>, Problem> {
+/// Merges into the file, or creates it. Returns the path of the backup of the previous version.
+pub fn merge_file(
+    path: &Path,
+    credentials: &Credentials,
+    force: bool,
+) -> Result<Option<PathBuf>, Problem> {
     if !path.exists() {
         if let Some(folder) = path.parent() {
             make_folder(folder, PRIVATE_FOLDER)?;
         }
-        files::write_private(path, Zeroizing::new(text(access)).as_bytes(), false)?;
+        files::write_private(path, Zeroizing::new(text(credentials)).as_bytes(), false)?;
         return Ok(None);
     }
-    // A link stays one; its target changes.
+    // Write through a symlink instead of replacing it.
     let path = path
         .canonicalize()
         .map_err(|error| problem("read", path, &error))?;
-    let place = path.display().to_string();
+    let location = path.display().to_string();
     let before = Zeroizing::new(files::read_text(&path, MAX_KUBECONFIG_BYTES)?);
-    let old = parse(&before).map_err(|problem| problem.at(place.clone()))?;
-    let merged = merge(old, access, force).map_err(|problem| problem.at(place))?;
-    let kept = backup_of(&path);
-    files::write_private(&kept, before.as_bytes(), true)?;
+    let old = parse(&before).map_err(|problem| problem.at(location.clone()))?;
+    let merged = merge(old, credentials, force).map_err(|problem| problem.at(location))?;
+    let backup = backup_of(&path);
+    files::write_private(&backup, before.as_bytes(), true)?;
     files::write_private(&path, Zeroizing::new(to_yaml(&merged)).as_bytes(), true)?;
-    Ok(Some(kept))
+    Ok(Some(backup))
 }
 
 fn backup_of(path: &Path) -> PathBuf {
@@ -109,27 +107,27 @@ fn parse(text: &str) -> Result<Value, Problem> {
     if text.trim().is_empty() {
         return Ok(Value::Object(Map::new()));
     }
-    // The parser's message could quote keys.
-    serde_saphyr::from_str(text).map_err(|_| foreign("this is not YAML"))
+    // The parser's message could quote private keys.
+    serde_saphyr::from_str(text).map_err(|_| unreadable("the file is not valid YAML"))
 }
 
-fn foreign(what: &str) -> Problem {
-    Problem::new("kubeconfig-unreadable", what).next("write a file of its own: -f OUT")
+fn unreadable(what: &str) -> Problem {
+    Problem::new("kubeconfig-unreadable", what).next("write a separate file with -f OUT")
 }
 
-/// Puts the three entries in, and makes the cluster the current context. An entry of the same name that leads
-/// elsewhere stays unless `force`; one that leads to the same cluster is renewed.
-fn merge(old: Value, access: &Access, force: bool) -> Result<Value, Problem> {
+/// Adds the cluster, user and context, and makes that context current. An existing entry for the same cluster is
+/// updated. One with the same name for another cluster is an error, unless `force` is set.
+fn merge(old: Value, credentials: &Credentials, force: bool) -> Result<Value, Problem> {
     let Value::Object(mut config) = old else {
-        return Err(foreign("this is not a kubeconfig"));
+        return Err(unreadable("the file is not a kubeconfig"));
     };
     if config.get("kind").is_some_and(|kind| kind != "Config") {
-        return Err(foreign("this is not a kubeconfig"));
+        return Err(unreadable("the file is not a kubeconfig"));
     }
     for (key, value) in [("apiVersion", "v1"), ("kind", "Config")] {
         config.entry(key).or_insert_with(|| value.into());
     }
-    let entries = access.entries();
+    let entries = credentials.entries();
     if !force {
         for (list, entry) in &entries {
             check_same(&config, list, entry)?;
@@ -138,20 +136,25 @@ fn merge(old: Value, access: &Access, force: bool) -> Result<Value, Problem> {
     for (list, entry) in entries {
         put(&mut config, list, entry)?;
     }
-    config.insert("current-context".to_owned(), access.cluster.as_str().into());
+    config.insert(
+        "current-context".to_owned(),
+        credentials.cluster.as_str().into(),
+    );
     Ok(Value::Object(config))
 }
 
 fn check_same(config: &Map<String, Value>, list: &str, entry: &Value) -> Result<(), Problem> {
-    let there = config
+    let existing = config
         .get(list)
         .and_then(Value::as_array)
         .and_then(|list| list.iter().find(|one| one["name"] == entry["name"]));
-    // Users hold credentials, which are to be renewed.
-    let same = match (there, list) {
+    // A user entry holds only credentials, which are meant to be replaced.
+    let same = match (existing, list) {
         (None, _) | (Some(_), "users") => true,
-        (Some(there), "contexts") => there["context"]["cluster"] == entry["context"]["cluster"],
-        (Some(there), _) => there["cluster"] == entry["cluster"],
+        (Some(existing), "contexts") => {
+            existing["context"]["cluster"] == entry["context"]["cluster"]
+        }
+        (Some(existing), _) => existing["cluster"] == entry["cluster"],
     };
     if same {
         return Ok(());
@@ -159,22 +162,22 @@ fn check_same(config: &Map<String, Value>, list: &str, entry: &Value) -> Result<
     let name = entry["name"].as_str().unwrap_or_default();
     Err(Problem::new(
         "kubeconfig-taken",
-        format!("the file has another entry {name:?} under {list}; it was left as it is"),
+        format!("the kubeconfig already has a different entry {name:?} under {list}"),
     )
-    .because("it belongs to another cluster of that name, or to this one before it was formed anew")
-    .next("replace it with --force, or write a file of its own: -f OUT"))
+    .because("the entry belongs to another cluster with this name, or the cluster was recreated")
+    .next("overwrite it with --force, or write a separate file with -f OUT"))
 }
 
 fn put(config: &mut Map<String, Value>, list: &str, entry: Value) -> Result<(), Problem> {
-    let slot = config.entry(list).or_insert(Value::Null);
-    if slot.is_null() {
-        *slot = json!([]);
+    let list = config.entry(list).or_insert(Value::Null);
+    if list.is_null() {
+        *list = json!([]);
     }
-    let Value::Array(entries) = slot else {
-        return Err(foreign("this is not a kubeconfig"));
+    let Value::Array(entries) = list else {
+        return Err(unreadable("the file is not a kubeconfig"));
     };
     match entries.iter_mut().find(|one| one["name"] == entry["name"]) {
-        Some(there) => *there = entry,
+        Some(existing) => *existing = entry,
         None => entries.push(entry),
     }
     Ok(())
@@ -186,8 +189,8 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
-    fn access(server: &str, key: &str) -> Access {
-        Access {
+    fn credentials(server: &str, key: &str) -> Credentials {
+        Credentials {
             cluster: "prod".into(),
             user: "root".into(),
             server: server.into(),
@@ -198,27 +201,27 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_its_own() {
+    fn standalone_kubeconfig() {
         assert_eq!(
-            text(&access("https://10.0.0.1:6443", "KEY")),
+            text(&credentials("https://10.0.0.1:6443", "KEY")),
             "apiVersion: v1\n\
              clusters:\n\
              - cluster:\n\
-             \x20   certificate-authority-data: \"Q0E=\"\n\
-             \x20   server: \"https://10.0.0.1:6443\"\n\
+             \x20   certificate-authority-data: Q0E=\n\
+             \x20   server: https://10.0.0.1:6443\n\
              \x20 name: prod\n\
              contexts:\n\
              - context:\n\
              \x20   cluster: prod\n\
-             \x20   user: \"root@prod\"\n\
+             \x20   user: root@prod\n\
              \x20 name: prod\n\
              current-context: prod\n\
              kind: Config\n\
              preferences: {}\n\
              users:\n\
-             - name: \"root@prod\"\n\
+             - name: root@prod\n\
              \x20 user:\n\
-             \x20   client-certificate-data: \"Q0VSVA==\"\n\
+             \x20   client-certificate-data: Q0VSVA==\n\
              \x20   client-key-data: S0VZ\n"
         );
     }
@@ -237,14 +240,14 @@ contexts:
 ";
 
     #[test]
-    fn merging_keeps_what_others_put_there() {
+    fn merge_keeps_other_entries() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("config");
         fs::write(&path, OTHERS).unwrap();
-        let kept = merge_file(&path, &access("https://a:6443", "ONE"), false)
+        let backup = merge_file(&path, &credentials("https://a:6443", "ONE"), false)
             .unwrap()
             .unwrap();
-        assert_eq!(fs::read_to_string(&kept).unwrap(), OTHERS);
+        assert_eq!(fs::read_to_string(&backup).unwrap(), OTHERS);
         let merged = parse(&fs::read_to_string(&path).unwrap()).unwrap();
         let before = parse(OTHERS).unwrap();
         for list in ["clusters", "users", "contexts"] {
@@ -259,17 +262,17 @@ contexts:
     }
 
     #[test]
-    fn renews_its_own_but_not_another_cluster() {
+    fn merge_updates_only_the_same_cluster() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("deep/config");
         assert_eq!(
-            merge_file(&path, &access("https://a:6443", "ONE"), false).unwrap(),
+            merge_file(&path, &credentials("https://a:6443", "ONE"), false).unwrap(),
             None
         );
-        merge_file(&path, &access("https://a:6443", "TWO"), false).unwrap();
+        merge_file(&path, &credentials("https://a:6443", "TWO"), false).unwrap();
         let text = fs::read_to_string(&path).unwrap();
         assert!(text.contains(&BASE64.encode(b"TWO")) && !text.contains(&BASE64.encode(b"ONE")));
-        let other = access("https://b:6443", "THREE");
+        let other = credentials("https://b:6443", "THREE");
         let problem = merge_file(&path, &other, false).unwrap_err();
         assert_eq!(problem.code, "kubeconfig-taken");
         assert_eq!(fs::read_to_string(&path).unwrap(), text);
@@ -280,12 +283,12 @@ contexts:
     }
 
     #[test]
-    fn what_is_no_kubeconfig_stays() {
+    fn invalid_files_are_not_modified() {
         for text in ["[]", "kind: Pod", "clusters: {}", "a: [", "x"] {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join("config");
             fs::write(&path, text).unwrap();
-            let problem = merge_file(&path, &access("https://a:1", "K"), false).unwrap_err();
+            let problem = merge_file(&path, &credentials("https://a:1", "K"), false).unwrap_err();
             assert_eq!(problem.code, "kubeconfig-unreadable", "{text}");
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
@@ -294,7 +297,12 @@ contexts:
     #[test]
     fn an_empty_file_is_filled() {
         for text in ["", "apiVersion: v1\nkind: Config\nclusters: null\n"] {
-            let merged = merge(parse(text).unwrap(), &access("https://a:1", "K"), false).unwrap();
+            let merged = merge(
+                parse(text).unwrap(),
+                &credentials("https://a:1", "K"),
+                false,
+            )
+            .unwrap();
             assert_eq!(merged["users"][0]["name"], "root@prod");
         }
     }
@@ -302,13 +310,13 @@ contexts:
     proptest::proptest! {
         #![proptest_config(crate::fuzz::config())]
 
-        /// What people have in their file, and names from a coordinator that is not ours to trust.
+        /// Neither the existing file nor the names from the coordinator are trusted.
         #[test]
         fn fuzz_files(
-            old in crate::fuzz::damaged_text(&[&text(&access("https://a:6443", "old"))]),
+            old in crate::fuzz::damaged_text(&[&text(&credentials("https://a:6443", "old"))]),
             name in crate::fuzz::text(),
         ) {
-            let mut new = access("https://b:6443", "new");
+            let mut new = credentials("https://b:6443", "new");
             new.cluster = name.clone();
             new.user = name.clone();
             new.server = name;

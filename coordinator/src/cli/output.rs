@@ -1,28 +1,30 @@
-//! One answer in the form that was asked for.
+//! Prints a response in the requested format.
 
 use super::args::Format;
 use super::console::Console;
 use super::failure::Outcome;
 use super::render::Show;
 use super::text::{clean, json, yaml};
-use quorate_proto::v1::Problem;
 
-pub fn show(console: &Console, format: Format, answer: &impl Show) -> Outcome<()> {
-    console.data(&text(console, format, answer)?)
+pub fn show(console: &Console, format: Format, response: &impl Show) -> Outcome<()> {
+    console.print(&text(console, format, response)?)
 }
 
-pub fn text(console: &Console, format: Format, answer: &impl Show) -> Outcome<String> {
-    let document =
-        || json::document(answer).map_err(|error| Problem::new("output-failed", error.to_string()));
+pub fn text(console: &Console, format: Format, response: &impl Show) -> Outcome<String> {
     Ok(match format {
-        Format::Table => answer.table(&console.out_look(false)),
-        Format::Wide => answer.table(&console.out_look(true)),
-        Format::Json => json::pretty(&document()?),
-        Format::Yaml => yaml::to_yaml(&document()?),
-        Format::Name => answer
+        Format::Table => response.table(&console.out_style(false)),
+        Format::Wide => response.table(&console.out_style(true)),
+        Format::Json => json::pretty(&json::document(response)?),
+        Format::Yaml => yaml::to_yaml(&json::document(response)?),
+        Format::Name => response
             .names()
             .iter()
             .map(|name| clean(name).into_owned() + "\n")
             .collect(),
     })
+}
+
+/// Prints one event of a stream as a line of JSON.
+pub fn json_line(console: &Console, event: &impl serde::Serialize) -> Outcome<()> {
+    console.print(&json::line(&json::document(event)?))
 }

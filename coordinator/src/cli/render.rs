@@ -1,14 +1,14 @@
-//! Answers of the coordinator as text. Pure: the same answer and look give the same text.
+//! Formats the coordinator's responses. Rendering is pure: it depends only on the response and the style.
 
 pub mod certificates;
 pub mod check;
+pub mod cluster;
 pub mod drill;
 pub mod endpoint;
 pub mod lists;
 pub mod nodes;
 pub mod operations;
 pub mod plan;
-pub mod power;
 pub mod recovery;
 pub mod removal;
 pub mod rotation;
@@ -17,22 +17,22 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-use super::text::Look;
+use super::text::{Style, Tone, clean};
 use quorate_proto::v1::Distribution;
 use serde::Serialize;
 
-/// An answer that can be shown in every form.
+/// A response that can be printed in every output format.
 pub trait Show: Serialize {
-    fn table(&self, look: &Look) -> String;
+    fn table(&self, style: &Style) -> String;
 
-    /// What `-o name` prints, one a line.
+    /// The lines that `-o name` prints.
     fn names(&self) -> Vec<String>;
 }
 
-/// Rows of a list that people read; more would push what matters off the screen.
-pub const FEW: usize = 40;
+/// The row limit of a list on a terminal. More rows would scroll the important ones away.
+pub const MAX_ROWS: usize = 40;
 
-/// `9998 ready, 2 lost`: what there is none of is left out.
+/// `9998 ready, 2 lost`. Zero counts are omitted.
 pub fn counts<'a>(all: impl IntoIterator<Item = (usize, &'a str)>) -> String {
     let some = all.into_iter().filter(|(number, _)| *number > 0);
     let parts: Vec<String> = some
@@ -46,10 +46,55 @@ pub fn count(number: usize, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
 }
 
-/// Roles as text for people. The API calls a control plane a member, as it does a node of an etcd cluster.
+/// Roles for display. The API uses `member` for both control planes and etcd members.
 fn roles(roles: &str, distribution: Distribution) -> String {
     match distribution {
         Distribution::Kubeadm => roles.replace("member", "control-plane"),
         Distribution::Etcd | Distribution::Unspecified => roles.to_owned(),
     }
+}
+
+/// Appends a titled section at `indent`, unless both `note` and `body` are empty. The note follows the title.
+fn section(out: &mut String, indent: &str, title: &str, note: &str, body: &str, style: &Style) {
+    if body.is_empty() && note.is_empty() {
+        return;
+    }
+    let heading = format!("{}  {note}", style.paint(Tone::Strong, title));
+    out.push_str(&format!("\n{indent}{}\n", heading.trim_end()));
+    for line in body.lines() {
+        out.push_str(&format!("  {line}\n"));
+    }
+}
+
+/// More nodes than this with identical rows share one line, except with `-o wide`.
+const COLLAPSE_ABOVE: usize = 5;
+
+/// Abbreviates a long list to its first name, last name and length.
+fn short_list(names: &[&str]) -> String {
+    match names {
+        [first, _, .., last] if names.len() > COLLAPSE_ABOVE => {
+            format!("{} … {} ({})", clean(first), clean(last), names.len())
+        }
+        _ => clean(&names.join(", ")).into_owned(),
+    }
+}
+
+/// Groups items with the same key, in order of first appearance. If no group is large, or with `-o wide`, every item
+/// stays alone and in its place.
+fn collapse<'a, T, K: PartialEq>(
+    items: &'a [T],
+    key: impl Fn(&'a T) -> K,
+    style: &Style,
+) -> Vec<Vec<&'a T>> {
+    let mut groups: Vec<Vec<&T>> = Vec::new();
+    for item in items {
+        match groups.iter_mut().find(|group| key(group[0]) == key(item)) {
+            Some(group) => group.push(item),
+            None => groups.push(vec![item]),
+        }
+    }
+    if style.wide || groups.iter().all(|group| group.len() <= COLLAPSE_ABOVE) {
+        return items.iter().map(|item| vec![item]).collect();
+    }
+    groups
 }

@@ -1,18 +1,18 @@
-//! Whole commands against a server in this process, over TLS on the loopback.
+//! Runs whole commands against a fake coordinator in this process, over TLS on the loopback interface.
 
-mod applying;
+mod apply;
 mod backup;
-mod calls;
+mod busy;
 mod certificates;
-mod diagnosing;
+mod cluster;
+mod connection;
+mod credentials;
 mod drill;
 mod endpoint;
-mod failing;
-mod fake;
+mod fake_coordinator;
 mod harness;
-mod leaving;
-mod listener;
-mod many;
-mod power;
+mod logs;
+mod paging;
+mod queries;
 mod recover;
-mod turns;
+mod removal;

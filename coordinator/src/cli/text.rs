@@ -1,12 +1,12 @@
-//! Pure text: what comes from elsewhere made harmless, numbers for people, tables, YAML and JSON.
+//! Pure text formatting: escaping, units, tables, JSON and YAML.
 
 pub mod escape;
-pub mod grid;
 pub mod json;
-pub mod look;
+pub mod style;
+pub mod table;
 pub mod units;
 pub mod yaml;
 
-pub use escape::{clean, flat};
-pub use grid::{Column, Grid, Item};
-pub use look::{Look, Tone};
+pub use escape::{clean, clean_path, one_line};
+pub use style::{Style, Tone};
+pub use table::{Cell, Column, Table};

@@ -1,12 +1,12 @@
-//! Following an operation to its end: re-attaches when the coordinator restarts, leaves on Ctrl-C or when the time
-//! is up. The operation itself goes on in any case.
+//! Watches an operation until it finishes, the timeout expires or the user presses Ctrl-C, and reconnects if the
+//! coordinator restarts. The operation continues in every case.
 
 mod changes;
 mod lines;
-mod many;
-mod mirror;
 mod rows;
 pub mod status;
+mod status_cache;
+mod summary;
 mod view;
 
 use super::args::WatchArgs;
@@ -15,9 +15,9 @@ use super::console::Console;
 use super::context::Context;
 use super::exit::{self, Exit};
 use super::failure::{Failure, Outcome};
-use super::render::operations::{ending, is_over, succeeded};
+use super::render::operations::{is_finished, result_line, succeeded};
 use super::text::clean;
-use quorate_proto::v1::{OperationEvent, OperationInfo, Problem, WatchOperationRequest};
+use quorate_proto::v1::{OperationInfo, Problem, WatchOperationRequest};
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
@@ -25,18 +25,18 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 use view::View;
 
-/// A coordinator that restarts is back well within this.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Between attempts to reach it: its return cannot be observed but by trying.
-const PAUSE: Duration = Duration::from_secs(1);
-/// How far away a deadline is that nobody set.
+/// A coordinator restarts well within this time.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The delay between reconnection attempts.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// The timeout if the user set none.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// Comes when the watcher is to leave.
-pub type Leave = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// Resolves when the user wants to detach.
+pub type Detach = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Ctrl-C, from now on: before this it ends the program.
-pub fn interrupt() -> Leave {
+/// Installs a Ctrl-C handler. Until this call, Ctrl-C terminates the process.
+pub fn interrupt() -> Detach {
     match tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt()) {
         Ok(mut signal) => Box::pin(async move {
             signal.recv().await;
@@ -45,58 +45,61 @@ pub fn interrupt() -> Leave {
     }
 }
 
-pub struct Follow<'a> {
+pub struct Watcher<'a> {
     pub console: &'a Console,
     pub context: &'a Context,
     pub client: Client,
     pub id: String,
     pub args: WatchArgs,
-    pub leave: Leave,
+    pub detach: Detach,
 }
 
-/// Why watching stopped for now.
+/// Why a watch attempt ended.
 enum Stop {
-    Over(Box<OperationInfo>),
+    Finished(Box<OperationInfo>),
     /// The stream ended or broke before the operation did.
     Broken(Option<Status>),
-    Left,
-    TimeUp,
+    Detached,
+    TimedOut,
 }
 
-impl Follow<'_> {
-    pub async fn until_it_ends(mut self) -> Outcome<Exit> {
+impl Watcher<'_> {
+    pub async fn until_finished(mut self) -> Outcome<Exit> {
         let view = View::new(self.console, self.args.progress);
-        let deadline = Instant::now() + self.args.timeout.unwrap_or(FOREVER);
-        let result = self.attempts(view, deadline).await;
-        match result? {
-            Stop::Over(operation) => Ok(self.over(&operation)),
-            Stop::TimeUp => {
-                let failure = Problem::new("time-up", "the time is up; the operation goes on");
+
+        match self.watch(view).await? {
+            Stop::Finished(operation) => Ok(self.report(&operation)),
+            Stop::TimedOut => {
+                let failure = Problem::new(
+                    "time-up",
+                    "timed out waiting for the operation, which is still running",
+                );
                 Err(Failure::new(
                     Exit::StillRunning,
-                    failure.next(self.attach()),
+                    failure.next(self.watch_command()),
                 ))
             }
-            Stop::Left | Stop::Broken(_) => {
-                self.console.say(&format!(
-                    "detached; the operation goes on: {}",
-                    self.attach()
+            Stop::Detached | Stop::Broken(_) => {
+                self.console.alert(&format!(
+                    "Detached. The operation is still running: {}",
+                    self.watch_command()
                 ));
                 Ok(Exit::StillRunning)
             }
         }
     }
 
-    /// The same without a word, for what has to wait for it. Whether it has ended, and not the time or the watcher's patience.
-    pub async fn until_out_of_the_way(mut self) -> Outcome<bool> {
+    /// Waits without showing progress. Returns false on a timeout or Ctrl-C.
+    pub async fn wait_silently(mut self) -> Outcome<bool> {
         let view = View::silent(self.console);
-        let deadline = Instant::now() + self.args.timeout.unwrap_or(FOREVER);
-        let stop = self.attempts(view, deadline).await?;
-        Ok(matches!(stop, Stop::Over(_)))
+
+        let stop = self.watch(view).await?;
+        Ok(matches!(stop, Stop::Finished(_)))
     }
 
-    async fn attempts(&mut self, mut view: View<'_>, deadline: Instant) -> Outcome<Stop> {
-        let mut give_up = Instant::now() + PATIENCE;
+    async fn watch(&mut self, mut view: View<'_>) -> Outcome<Stop> {
+        let deadline = Instant::now() + self.args.timeout.unwrap_or(FOREVER);
+        let mut give_up = Instant::now() + RECONNECT_TIMEOUT;
         loop {
             let before = view.events();
             let stop = self.attempt(&mut view, deadline).await?;
@@ -104,25 +107,25 @@ impl Follow<'_> {
                 return Ok(stop);
             };
             if view.events() > before {
-                give_up = Instant::now() + PATIENCE;
+                give_up = Instant::now() + RECONNECT_TIMEOUT;
             }
             let failure = match &status {
                 Some(status) => failed(status, self.context).await,
                 None => ended_early(),
             };
-            // Another attempt would only repeat a definite answer.
+            // A retry would get the same error.
             if failure.exit != Exit::Unreachable {
                 return Err(failure);
             }
-            let again = Instant::now() + PAUSE;
-            if again > give_up {
+            let retry_at = Instant::now() + RECONNECT_DELAY;
+            if retry_at > give_up {
                 return Err(self.lost(failure));
             }
-            view.say("lost the coordinator; trying again");
+            view.note("lost connection to the coordinator; reconnecting");
             tokio::select! {
-                () = sleep_until(again) => {}
-                () = sleep_until(deadline) => return Ok(Stop::TimeUp),
-                () = &mut self.leave => return Ok(Stop::Left),
+                () = sleep_until(retry_at) => {}
+                () = sleep_until(deadline) => return Ok(Stop::TimedOut),
+                () = &mut self.detach => return Ok(Stop::Detached),
             }
         }
     }
@@ -135,8 +138,8 @@ impl Follow<'_> {
         let mut client = self.client.clone();
         let opened = tokio::select! {
             opened = client.watch_operation(request) => opened,
-            () = sleep_until(deadline) => return Ok(Stop::TimeUp),
-            () = &mut self.leave => return Ok(Stop::Left),
+            () = sleep_until(deadline) => return Ok(Stop::TimedOut),
+            () = &mut self.detach => return Ok(Stop::Detached),
         };
         let mut events = match opened {
             Ok(response) => response.into_inner(),
@@ -145,14 +148,14 @@ impl Follow<'_> {
         loop {
             let next = tokio::select! {
                 next = events.message() => next,
-                () = sleep_until(deadline) => return Ok(Stop::TimeUp),
-                () = &mut self.leave => return Ok(Stop::Left),
+                () = sleep_until(deadline) => return Ok(Stop::TimedOut),
+                () = &mut self.detach => return Ok(Stop::Detached),
             };
             match next {
                 Ok(Some(event)) => {
                     view.show(&event)?;
-                    if let Some(operation) = ended(event) {
-                        return Ok(Stop::Over(Box::new(operation)));
+                    if let Some(operation) = event.operation.filter(is_finished) {
+                        return Ok(Stop::Finished(Box::new(operation)));
                     }
                 }
                 Ok(None) => return Ok(Stop::Broken(None)),
@@ -162,18 +165,21 @@ impl Follow<'_> {
     }
 
     fn lost(&self, mut failure: Failure) -> Failure {
-        let lost = Problem::new("watch-lost", "stopped watching; the operation goes on");
-        failure.problems.push(lost.next(self.attach()));
+        let lost = Problem::new(
+            "watch-lost",
+            "stopped watching; the operation may still be running",
+        );
+        failure.problems.push(lost.next(self.watch_command()));
         failure
     }
 
-    fn over(&self, operation: &OperationInfo) -> Exit {
-        let text = ending(operation, &self.console.err_look());
+    fn report(&self, operation: &OperationInfo) -> Exit {
+        let text = result_line(operation, &self.console.err_style());
         if succeeded(operation) {
             self.console.note(text.trim_end());
             return Exit::Ok;
         }
-        self.console.say(text.trim_end());
+        self.console.alert(text.trim_end());
         self.console.note(next_commands(operation));
         match &operation.problem {
             Some(problem) if exit::is_refusal(problem) => Exit::Refused,
@@ -181,12 +187,12 @@ impl Follow<'_> {
         }
     }
 
-    fn attach(&self) -> String {
+    fn watch_command(&self) -> String {
         format!("quorate operation watch {}", clean(&self.id))
     }
 }
 
-/// The commands that say more about an operation that did not succeed.
+/// The commands that help to diagnose a failed operation.
 fn next_commands(operation: &OperationInfo) -> String {
     // These problems list the nodes that failed or were waited for.
     let about_nodes = |it: &&Problem| ["operation-failed", "operation-waited"].contains(&&*it.code);
@@ -194,20 +200,14 @@ fn next_commands(operation: &OperationInfo) -> String {
     let node = problem.and_then(|it| it.r#where.split(", ").find(|name| !name.is_empty()));
     let (id, cluster) = (clean(&operation.id), clean(&operation.cluster));
     format!(
-        "steps and failed tries: quorate operation show {id}\n\
-         logs of a node:         quorate logs {} [COMPONENT]\n\
-         state of the cluster:   quorate status {cluster}; quorate check {cluster}",
+        "Steps and failed attempts: quorate operation show {id}\nNode logs:                 quorate logs {} [COMPONENT]\nCluster status:            quorate status {cluster}; quorate check {cluster}",
         clean(node.unwrap_or("NODE"))
     )
 }
 
 fn ended_early() -> Failure {
-    let what = "the coordinator keeps ending the watch before the operation ends";
+    let what = "the coordinator keeps closing the watch before the operation finishes";
     Failure::new(Exit::Unreachable, Problem::new("watch-ended", what))
-}
-
-fn ended(event: OperationEvent) -> Option<OperationInfo> {
-    event.operation.filter(is_over)
 }
 
 #[cfg(test)]
@@ -215,10 +215,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_points_to_its_steps_and_to_the_logs_of_its_node() {
+    fn failure_suggests_steps_and_node_logs() {
         let operation = OperationInfo {
             problem: Some(Problem::new("operation-failed", "2 failed").at("cp2, cp3")),
-            ..crate::cli::samples::operation("failed")
+            ..crate::cli::fixtures::operation("failed")
         };
         let text = next_commands(&operation);
         assert!(text.contains("quorate operation show 01k9\n"), "{text}");

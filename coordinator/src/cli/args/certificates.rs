@@ -1,11 +1,11 @@
-//! What `quorate certificates` takes.
+//! Arguments of `certificates`.
 
 use super::{ChangeArgs, ClusterArgs, Format, LimitArgs, OutputArgs};
 use crate::spec::address::parse_host;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 
-/// Without a subcommand it lists. A word that could be either is the subcommand: options may stand before it, so that
-/// clap's own rule, which takes it for the cluster then, would surprise.
+/// A word that could be a subcommand or a cluster is a subcommand. By default, clap would read it as the cluster when
+/// it follows a flag.
 #[derive(Debug, Args)]
 #[command(subcommand_precedence_over_arg = true)]
 pub struct CertificatesArgs {
@@ -17,28 +17,35 @@ pub struct CertificatesArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum CertificatesCommand {
-    /// Every certificate of every node, and when it ends (the default)
+    /// List the certificates on all nodes and their expiry (default)
     List(CertificatesListArgs),
-    /// Renew a cluster's certificates, one member at a time
+    /// Renew the certificates of a cluster, one node at a time
+    ///
+    /// Keeps the CAs and the SANs, and restarts the affected components.
+    #[command(verbatim_doc_comment)]
     Renew(RenewArgs),
-    /// Change the further names in the serving certificates
+    /// Add or remove extra SANs in the serving certificates
+    ///
+    /// Examples:
+    ///   quorate certificates set-names --add api.example.com --drop 10.0.0.9
+    #[command(verbatim_doc_comment)]
     SetNames(SetNamesArgs),
-    /// Certificates that the coordinator issued to agents and users
+    /// List the certificates that the coordinator issued to agents and users
     Issued(IssuedArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct CertificatesListArgs {
-    /// Only this cluster
+    /// Filter by cluster
     #[arg(value_name = "CLUSTER", conflicts_with = "cluster")]
     pub name: Option<String>,
-    /// Only this cluster
+    /// Filter by cluster
     #[arg(long, value_name = "CLUSTER")]
     pub cluster: Option<String>,
-    /// Only on nodes of this name; * stands for any characters
+    /// Filter by node name; * is a wildcard
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
-    /// Only those in this state
+    /// Filter by state
     #[arg(long, value_enum)]
     pub state: Option<CertificateState>,
     #[command(flatten)]
@@ -50,7 +57,7 @@ pub struct CertificatesListArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum CertificateState {
     Ok,
-    /// Any of the following
+    /// Any state other than ok
     NotOk,
     EndsSoon,
     Ended,
@@ -59,9 +66,9 @@ pub enum CertificateState {
 
 #[derive(Debug, Args)]
 pub struct IssuedArgs {
-    /// Only of this identity, such as agent/* or admin/root; * stands for any characters
+    /// Filter by identity, such as agent/* or admin/root; * is a wildcard
     pub identity: Option<String>,
-    /// Only those in this state
+    /// Filter by state
     #[arg(long, value_enum)]
     pub state: Option<IssuedState>,
     #[command(flatten)]
@@ -78,7 +85,7 @@ pub enum IssuedState {
 }
 
 impl CertificatesListArgs {
-    /// Whether anything was given that only the list takes.
+    /// Whether none of the list arguments is set.
     pub fn is_empty(&self) -> bool {
         self.name.is_none()
             && self.cluster.is_none()
@@ -93,7 +100,7 @@ impl CertificatesListArgs {
 pub struct RenewArgs {
     #[command(flatten)]
     pub cluster: ClusterArgs,
-    /// Only on this node; may be given more than once
+    /// Renew only on this node; can be repeated
     #[arg(long = "node", value_name = "NODE")]
     pub nodes: Vec<String>,
     #[command(flatten)]
@@ -105,10 +112,10 @@ pub struct RenewArgs {
 pub struct SetNamesArgs {
     #[command(flatten)]
     pub cluster: ClusterArgs,
-    /// DNS name or address to add; may be given more than once
+    /// DNS name or IP address to add; can be repeated
     #[arg(long, value_name = "NAME", value_parser = parse_host)]
     pub add: Vec<String>,
-    /// DNS name or address to leave out; may be given more than once
+    /// DNS name or IP address to remove; can be repeated
     #[arg(long, value_name = "NAME", value_parser = parse_host)]
     pub drop: Vec<String>,
     #[command(flatten)]

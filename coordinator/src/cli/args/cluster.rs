@@ -1,57 +1,68 @@
-//! What `quorate cluster` takes.
+//! Arguments of `cluster`, `status` and `check`.
 
-use super::{ChangeArgs, Format};
+use super::{DryRunArgs, OutputArgs};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Stop a whole cluster in order: workers, load balancers, members one by one. It stays so, over reboots too, until it is started.
+    /// Shut down a cluster gracefully
+    ///
+    /// Takes an etcd snapshot, then stops the workers, the load balancers and the
+    /// control planes, one control plane at a time. The cluster stays stopped across
+    /// reboots until you start it. See quorate-cluster(7).
+    #[command(verbatim_doc_comment)]
     Stop(StopArgs),
-    /// Start a cluster that was stopped, in whatever order its machines come back
+    /// Start a stopped cluster; its machines can boot in any order
     Start(StartArgs),
-    /// Take a cluster off the record, so that its name and its machines may be used anew
+    /// Stop managing a cluster, so that its name and nodes can be reused
     Forget(ForgetArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
-    /// The cluster's name
+    /// Cluster name
     pub cluster: String,
-    /// Reset its nodes first: they lose all that the cluster holds
+    /// Reset the nodes first, which deletes all cluster data on them
     #[arg(long)]
     pub reset: bool,
     #[command(flatten)]
-    pub power: PowerArgs,
+    pub plan: DryRunArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct StopArgs {
-    /// The cluster's name
+    /// Cluster name
     pub cluster: String,
-    /// Do not save etcd first
+    /// Skip the etcd snapshot
     #[arg(long)]
     pub no_snapshot: bool,
     #[command(flatten)]
-    pub power: PowerArgs,
+    pub plan: DryRunArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct StartArgs {
-    /// The cluster's name
+    /// Cluster name
     pub cluster: String,
     #[command(flatten)]
-    pub power: PowerArgs,
+    pub plan: DryRunArgs,
 }
 
-/// Of all.
 #[derive(Debug, Args)]
-pub struct PowerArgs {
-    /// Only show what would be done
-    #[arg(long, conflicts_with_all = ["yes", "no_wait", "timeout"])]
-    pub dry_run: bool,
-    /// Output format of --dry-run
-    #[arg(short, long, value_enum, value_name = "FORMAT", requires = "dry_run")]
-    pub output: Option<Format>,
+pub struct StatusArgs {
+    /// Cluster name [default: all clusters]
+    pub cluster: Option<String>,
+    /// Watch for changes; with -o json, print the full state and then one object per change
+    #[arg(short, long)]
+    pub watch: bool,
     #[command(flatten)]
-    pub change: ChangeArgs,
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// Cluster name [default: all clusters]
+    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }

@@ -1,42 +1,49 @@
-//! What `quorate drill` takes.
+//! Arguments of `drill`.
 
-use super::{ChangeArgs, Format};
+use super::{ChangeArgs, ClusterArgs, Format};
 use crate::cli::text::units::parse_duration;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub enum DrillCommand {
-    /// Kill a control plane, or an etcd member, as a crash would
+    /// Simulate the crash of a control plane or an etcd member
+    ///
+    /// See quorate-drill(7).
+    ///
+    /// Examples:
+    ///   # Take the control plane of the etcd leader down for one minute
+    ///   quorate drill control-plane --for 1m
+    #[command(verbatim_doc_comment)]
     ControlPlane {
-        /// Its node [default: that of etcd's leader, whose loss is the hardest]
+        /// Node name [default: the etcd leader, whose failure has the most impact]
         node: Option<String>,
         #[command(flatten)]
         down: DownArgs,
         #[command(flatten)]
         drill: DrillArgs,
     },
-    /// Kill a load balancer of quorate's
+    /// Simulate the crash of a managed load balancer
     LoadBalancer {
-        /// Its node [default: the first load balancer]
+        /// Node name [default: the first load balancer]
         node: Option<String>,
         #[command(flatten)]
         down: DownArgs,
         #[command(flatten)]
         drill: DrillArgs,
     },
-    /// Kill all that a node runs of its cluster, pods too
+    /// Simulate the crash of a node, including its pods
     Node {
-        /// The node
+        /// Node name
         node: String,
         #[command(flatten)]
         down: DownArgs,
         #[command(flatten)]
         drill: DrillArgs,
     },
-    /// Evict a pod, and wait until its successor is ready with the same volumes
+    /// Evict a pod and wait until its replacement is ready with the same volumes
     Pod {
-        /// The pod that is evicted
+        /// Pod to evict
         #[arg(value_name = "NAMESPACE/POD")]
         pod: String,
         #[command(flatten)]
@@ -46,24 +53,23 @@ pub enum DrillCommand {
 
 #[derive(Debug, Args)]
 pub struct DownArgs {
-    /// How long it is down, from 5s to 2m
+    /// Duration of the outage, from 5s to 2m
     #[arg(long = "for", value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub time: Duration,
 }
 
-/// Of every drill.
+/// Flags of every drill.
 #[derive(Debug, Args)]
 pub struct DrillArgs {
-    /// The cluster [default: the only one]
-    #[arg(long, value_name = "CLUSTER")]
-    pub cluster: Option<String>,
-    /// Do it although clients are without a way to what is taken down
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    /// Run the drill even if it causes downtime for clients
     #[arg(long)]
     pub accept_downtime: bool,
-    /// Only show what would be done
+    /// Print the plan without changing anything
     #[arg(long, conflicts_with_all = ["yes", "no_wait", "timeout"])]
     pub dry_run: bool,
-    /// Output format of what was measured, or of --dry-run
+    /// Output format of the results or of --dry-run
     #[arg(
         short,
         long,

@@ -1,4 +1,4 @@
-//! The arguments of `quorate logs`.
+//! Arguments of `logs`.
 
 use clap::{Args, ValueEnum};
 use quorate_proto::limits::LOG_LINES;
@@ -6,12 +6,12 @@ use quorate_proto::v1::LogComponent;
 
 #[derive(Debug, Args)]
 pub struct LogsArgs {
-    /// The node, as `quorate nodes` shows it
+    /// Node name
     pub node: String,
-    /// The component whose log to print
+    /// Component to print the logs of
     #[arg(value_enum, default_value_t)]
     pub component: Component,
-    /// Keep printing new lines until interrupted
+    /// Stream new lines until interrupted
     #[arg(short, long)]
     pub follow: bool,
     /// Number of recent lines to print, at most 5000
@@ -23,7 +23,7 @@ pub struct LogsArgs {
         value_parser = clap::value_parser!(u32).range(..=i64::from(LOG_LINES))
     )]
     pub tail: u32,
-    /// Print the log of the container's run before its last restart
+    /// Print the logs of the previous container instance
     #[arg(short, long, conflicts_with = "follow")]
     pub previous: bool,
 }

@@ -1,20 +1,20 @@
-//! What `quorate node` takes.
+//! Arguments of `nodes`, `node` and `member`.
 
-use super::{ChangeArgs, Format, OutputArgs};
+use super::{ClusterArgs, DryRunArgs, LimitArgs, OutputArgs};
 use clap::{Args, Subcommand, ValueEnum};
 use std::net::IpAddr;
 
 #[derive(Debug, Args)]
 pub struct NodesArgs {
-    /// Only nodes of this name; * stands for any characters
+    /// Filter by node name; * is a wildcard
     pub name: Option<String>,
-    /// Only nodes of this cluster
+    /// Filter by cluster
     #[arg(long, value_name = "CLUSTER")]
     pub cluster: Option<String>,
-    /// Only nodes that are this in their cluster
+    /// Filter by role
     #[arg(long, value_enum)]
     pub role: Option<NodeRole>,
-    /// Only nodes whose agent is in this state
+    /// Filter by agent state
     #[arg(long, value_enum)]
     pub state: Option<NodeState>,
     #[command(flatten)]
@@ -23,17 +23,9 @@ pub struct NodesArgs {
     pub output: OutputArgs,
 }
 
-/// Of lists that grow with the number of nodes.
-#[derive(Clone, Copy, Debug, Args)]
-pub struct LimitArgs {
-    /// At most so many [default: all; a long table on a terminal may leave out what needs no care]
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
-    pub limit: Option<u32>,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum NodeRole {
-    /// A control plane or an etcd member; also written control-plane
+    /// A control plane or an etcd member (alias: control-plane)
     #[value(alias = "control-plane")]
     Member,
     Worker,
@@ -43,22 +35,38 @@ pub enum NodeRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum NodeState {
     Connected,
-    /// Enrolled, and without a session
+    /// Enrolled but disconnected
     Lost,
     Revoked,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Take a node out of its cluster: load balancers, pods, etcd, the machine itself, its certificate
+    /// Remove a node from its cluster
+    ///
+    /// Takes the node out of the load balancers, drains it, removes its etcd member,
+    /// resets the machine and revokes its certificate. See quorate-node(7).
+    ///
+    /// Examples:
+    ///   # Preview the removal and its effect on quorum
+    ///   quorate node remove cp3 --dry-run
+    ///
+    ///   # Remove a node that is permanently down
+    ///   quorate node remove cp3 --dead
+    #[command(verbatim_doc_comment)]
     Remove(RemoveArgs),
-    /// Let another machine take a node's place, or the same one after it was reinstalled
+    /// Replace a node with another machine, or with the same one after a reinstall
+    ///
+    /// Examples:
+    ///   # Replace the failed node cp3 with the enrolled node cp4
+    ///   quorate node replace cp3 cp4 --dead
+    #[command(verbatim_doc_comment)]
     Replace(ReplaceArgs),
-    /// Shut a node's agent out for good. Its cluster membership stays as it is.
+    /// Revoke the certificate of a node's agent, without changing its cluster membership
     Revoke {
-        /// The node
+        /// Node name
         name: String,
-        /// Do not ask for the name
+        /// Skip the confirmation prompt
         #[arg(long)]
         yes: bool,
     },
@@ -66,40 +74,79 @@ pub enum NodeCommand {
 
 #[derive(Debug, Args)]
 pub struct RemoveArgs {
-    /// The node that goes
+    /// Node to remove
     pub name: String,
     #[command(flatten)]
-    pub leaving: LeavingArgs,
+    pub removal: RemovalArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct ReplaceArgs {
-    /// The node that goes
+    /// Node to remove
     pub old: String,
-    /// The node that takes its roles and its place [default: a machine of the same name, which enrols anew]
+    /// Replacement node, which takes over its roles [default: a machine that enrolls again under the same name]
     pub new: Option<String>,
-    /// Address of the new node [default: the one that its agent reports]
+    /// IP address of the replacement [default: the address that its agent reports]
     #[arg(long, value_name = "IP", requires = "new")]
     pub address: Option<IpAddr>,
     #[command(flatten)]
-    pub leaving: LeavingArgs,
+    pub removal: RemovalArgs,
 }
 
-/// Of every way to take a node out.
+/// Flags shared by `node remove` and `node replace`.
 #[derive(Debug, Args)]
-pub struct LeavingArgs {
-    /// The machine is gone for good: do not wait for what only it could do. Refused while it is alive.
+pub struct RemovalArgs {
+    /// The machine is permanently down: skip the steps that run on it; refused while it is alive
     #[arg(long)]
     pub dead: bool,
-    /// Let it go whatever storage says (`storage` of the cluster file): what only this node holds is lost
+    /// Skip the storage check (`storage` in the cluster file); data stored only on this node is lost
     #[arg(long)]
     pub without_storage_check: bool,
-    /// Only show what would be done
-    #[arg(long, conflicts_with_all = ["yes", "no_wait", "timeout"])]
-    pub dry_run: bool,
-    /// Output format of --dry-run
-    #[arg(short, long, value_enum, value_name = "FORMAT", requires = "dry_run")]
-    pub output: Option<Format>,
     #[command(flatten)]
-    pub change: ChangeArgs,
+    pub plan: DryRunArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum MemberCommand {
+    /// Remove an orphaned etcd member
+    ///
+    /// The member must not belong to a node in the cluster file, and the remaining
+    /// members must keep quorum.
+    #[command(verbatim_doc_comment)]
+    Remove(MemberRemoveArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct MemberRemoveArgs {
+    /// Hexadecimal member ID, from `quorate status -o wide` or etcdctl
+    #[arg(value_parser = parse_member_id)]
+    pub member: u64,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
+}
+
+fn parse_member_id(text: &str) -> Result<u64, String> {
+    let id = u64::from_str_radix(text, 16).ok().filter(|id| *id != 0);
+    id.ok_or_else(|| "expected an etcd member ID of up to 16 hexadecimal digits".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_member_ids() {
+        for (text, expected) in [
+            ("8e9e05c52164694d", Some(0x8e9e_05c5_2164_694d)),
+            ("7", Some(7)),
+            ("0", None),
+            ("n1", None),
+            ("18e9e05c52164694d", None),
+            ("", None),
+        ] {
+            assert_eq!(parse_member_id(text).ok(), expected, "{text}");
+        }
+    }
 }

@@ -1,38 +1,37 @@
-//! `quorate certificates`: every certificate of every node, and what is to be done about those that end.
+//! `quorate certificates`: the certificates on all nodes, with next steps for those that need attention.
 
-use super::lists::or_none;
-use super::{FEW, Show, count};
+use super::{MAX_ROWS, Show, count};
 use crate::cli::text::units::{ms, relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean, flat};
+use crate::cli::text::{Cell, Column, Style, Table, Tone, clean, one_line};
 use quorate_proto::v1::{NodeCertificate, ShowCertificatesResponse};
 
-/// Warnings below the table; the table has them all.
+/// The number of warnings to print below the table.
 const WARNINGS_SHOWN: usize = 20;
 
 const COLUMNS: &[Column] = &[
     Column::new("CLUSTER"),
     Column::new("NODE"),
     Column::new("KIND"),
-    Column::path("PLACE"),
+    Column::path("LOCATION"),
     Column::new("EXPIRES"),
-    Column::spare("ISSUER"),
+    Column::optional("ISSUER"),
     Column::new("STATE"),
     Column::wide("EXPIRES AT"),
     Column::wide("SUBJECT"),
-    Column::wide("NAMES"),
+    Column::wide("SANS"),
     Column::wide("SERIAL"),
 ];
 
 impl Show for ShowCertificatesResponse {
-    fn table(&self, look: &Look) -> String {
-        let rows = match look.is_screen() && !look.wide {
-            true => FEW,
+    fn table(&self, style: &Style) -> String {
+        let rows = match style.is_terminal() && !style.wide {
+            true => MAX_ROWS,
             false => usize::MAX,
         };
-        table(self, look, rows)
+        table(self, style, rows)
     }
 
-    /// CLUSTER/NODE:PLACE of each.
+    /// `CLUSTER/NODE:LOCATION` of each certificate.
     fn names(&self) -> Vec<String> {
         let name = |one: &NodeCertificate| {
             let place = one.certificate.as_ref().map(|info| info.place.as_str());
@@ -46,39 +45,36 @@ impl Show for ShowCertificatesResponse {
     }
 }
 
-/// Of more than `rows` those that end first.
-pub fn table(answer: &ShowCertificatesResponse, look: &Look, rows: usize) -> String {
-    let mut grid = Grid::new(COLUMNS);
-    let mut shown: Vec<&NodeCertificate> = answer.certificates.iter().collect();
+/// If there are more than `rows` certificates, shows those that are not ok or expire first.
+pub fn table(response: &ShowCertificatesResponse, style: &Style, rows: usize) -> String {
+    let mut table = Table::new(COLUMNS);
+    let mut shown: Vec<&NodeCertificate> = response.certificates.iter().collect();
     let hidden = shown.len().saturating_sub(rows);
     if hidden > 0 {
-        shown.sort_by_key(|one| (is_ok(one), end(one)));
+        shown.sort_by_key(|one| (is_ok(one), expiry(one)));
         shown.truncate(rows);
     }
     for one in shown {
-        grid.row(row(one, look));
+        table.row(row(one, style));
     }
-    let mut out = or_none(
-        &grid,
-        look,
-        "No certificates are known: no node has reported any.",
-    );
+    let mut out = table.render_or("No certificates have been reported by any node.", style);
     if hidden > 0 {
-        out.push_str(&format!("and {hidden} more that end later: -o wide\n"));
+        out.push_str(&format!(
+            "... and {hidden} more that expire later (use -o wide to list all)\n"
+        ));
     }
-    if !answer.certificates.is_empty() {
-        out.push_str(&warnings(&answer.certificates, look));
-        out.push_str(&summary(&answer.certificates, look));
+    if !response.certificates.is_empty() {
+        out.push_str(&warnings(&response.certificates, style));
+        out.push_str(&summary(&response.certificates, style));
     }
     out
 }
 
-/// What scripts ask: does nothing need care?
-pub fn all_ok(answer: &ShowCertificatesResponse) -> bool {
-    answer.certificates.iter().all(is_ok)
+pub fn all_ok(response: &ShowCertificatesResponse) -> bool {
+    response.certificates.iter().all(is_ok)
 }
 
-fn end(one: &NodeCertificate) -> i64 {
+fn expiry(one: &NodeCertificate) -> i64 {
     let info = one.certificate.as_ref();
     info.map_or(0, |info| info.not_after_unix)
 }
@@ -90,35 +86,33 @@ fn is_ok(one: &NodeCertificate) -> bool {
 fn tone(state: &str) -> Tone {
     match state {
         "ok" => Tone::Good,
-        "ends-soon" => Tone::Warn,
+
         "ended" | "unreadable" => Tone::Bad,
         _ => Tone::Warn,
     }
 }
 
-fn row(one: &NodeCertificate, look: &Look) -> [Item; 11] {
+fn row(one: &NodeCertificate, style: &Style) -> [Cell; 11] {
     let info = one.certificate.clone().unwrap_or_default();
     let end = ms(info.not_after_unix);
-    // What cannot be read has no end that is known.
+    let expiry_tone = if is_ok(one) {
+        Tone::Plain
+    } else {
+        tone(&one.state)
+    };
+    // An unreadable certificate has no known expiry.
     let expires = match info.not_after_unix {
         0 => String::new(),
-        _ => relative(look.now_ms, end),
+        _ => relative(style.now_ms, end),
     };
     [
         (&one.cluster).into(),
         (&one.node).into(),
         (&info.kind).into(),
         (&info.place).into(),
-        Item::new(
-            if is_ok(one) {
-                Tone::Plain
-            } else {
-                tone(&one.state)
-            },
-            expires,
-        ),
+        Cell::new(expiry_tone, expires),
         common_name(&info.issuer).into(),
-        Item::new(tone(&one.state), &one.state),
+        Cell::new(tone(&one.state), &one.state),
         rfc3339(end).into(),
         (&info.subject).into(),
         info.names.join(", ").into(),
@@ -126,22 +120,22 @@ fn row(one: &NodeCertificate, look: &Look) -> [Item; 11] {
     ]
 }
 
-/// `kubernetes` of `CN=kubernetes`; other forms as they are.
+/// Returns `kubernetes` for `CN=kubernetes`, and the whole name if it has no CN.
 fn common_name(name: &str) -> &str {
     let parts = name.split(',').map(str::trim);
     let mut common = parts.filter_map(|part| part.strip_prefix("CN="));
     common.next().unwrap_or(name)
 }
 
-fn warnings(all: &[NodeCertificate], look: &Look) -> String {
+fn warnings(all: &[NodeCertificate], style: &Style) -> String {
     let bad: Vec<&NodeCertificate> = all.iter().filter(|one| !is_ok(one)).collect();
     let mut out = String::new();
     for one in bad.iter().take(WARNINGS_SHOWN) {
-        out.push_str(&warning(one, look));
+        out.push_str(&warning(one, style));
     }
     if bad.len() > WARNINGS_SHOWN {
         let more = bad.len() - WARNINGS_SHOWN;
-        out.push_str(&format!("and {more} more that are not ok\n"));
+        out.push_str(&format!("... and {more} more that are not ok\n"));
     }
     match out.is_empty() {
         true => out,
@@ -149,23 +143,16 @@ fn warnings(all: &[NodeCertificate], look: &Look) -> String {
     }
 }
 
-fn warning(one: &NodeCertificate, look: &Look) -> String {
+fn warning(one: &NodeCertificate, style: &Style) -> String {
     let info = one.certificate.clone().unwrap_or_default();
     let end = ms(info.not_after_unix);
     let what = match (&info.problem, one.state.as_str()) {
-        (Some(problem), _) => flat(&problem.what),
-        (None, "ended") => format!("ended {}", relative(look.now_ms, end)),
-        (None, "ends-soon") => format!("ends {}", relative(look.now_ms, end)),
+        (Some(problem), _) => one_line(&problem.what),
+        (None, "ended") => format!("expired {}", relative(style.now_ms, end)),
+        (None, "ends-soon") => format!("expires {}", relative(style.now_ms, end)),
         (None, other) => clean(other).into_owned(),
     };
-    let mark = look.paint(
-        tone(&one.state),
-        if one.state == "ends-soon" {
-            "‼"
-        } else {
-            "×"
-        },
-    );
+    let mark = style.symbol(tone(&one.state));
     let mut out = format!(
         "{mark} {}  {}: {what}\n",
         clean(&one.node),
@@ -176,13 +163,13 @@ fn warning(one: &NodeCertificate, look: &Look) -> String {
         Some(_) | None => &one.next,
     };
     if !next.is_empty() {
-        let label = look.paint(Tone::Dim, "next: ");
-        out.push_str(&format!("    {label}{}\n", flat(next)));
+        let label = style.paint(Tone::Dim, "next: ");
+        out.push_str(&format!("    {label}{}\n", one_line(next)));
     }
     out
 }
 
-fn summary(all: &[NodeCertificate], look: &Look) -> String {
+fn summary(all: &[NodeCertificate], style: &Style) -> String {
     let bad = all.iter().filter(|one| !is_ok(one)).count();
     let total = count(all.len(), "certificate", "certificates");
     let first = all
@@ -192,12 +179,12 @@ fn summary(all: &[NodeCertificate], look: &Look) -> String {
         .map(|info| info.not_after_unix)
         .min();
     let first = match first {
-        Some(end) => format!("; the first to end: {}", rfc3339(ms(end))),
+        Some(end) => format!("; earliest expiry: {}", rfc3339(ms(end))),
         None => String::new(),
     };
     let (mark, needs) = match bad {
-        0 => (look.paint(Tone::Good, "✓"), "all ok".to_owned()),
-        bad => (look.paint(Tone::Bad, "×"), format!("{bad} not ok")),
+        0 => (style.symbol(Tone::Good), "all ok".to_owned()),
+        bad => (style.symbol(Tone::Bad), format!("{bad} not ok")),
     };
     format!("\n{mark} {total}, {needs}{first}\n")
 }

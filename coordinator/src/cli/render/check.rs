@@ -1,22 +1,22 @@
-//! `quorate check`: a line for every check, by category, with cause and next step for what is wrong.
+//! `quorate check`: one line per check, by category, with the cause and next step of each failure.
 
-use super::{FEW, Show};
+use super::{MAX_ROWS, Show};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::{Look, Tone, clean};
+use crate::cli::text::{Style, Tone, clean};
 use quorate_proto::v1::{CheckLine, CheckResponse, Finding, Severity};
 use std::collections::BTreeSet;
 
 impl Show for CheckResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         if self.lines.is_empty() {
-            return "Nothing to check: there is no cluster.\n".to_owned();
+            return "No clusters to check.\n".to_owned();
         }
         let mut out = String::new();
         for category in categories(&self.lines) {
-            out.push_str(&look.paint(Tone::Strong, clean(category)));
+            out.push_str(&style.paint(Tone::Strong, clean(category)));
             out.push('\n');
             let lines = self.lines.iter().filter(|line| line.category == category);
-            out.push_str(&section(&lines.collect::<Vec<_>>(), look));
+            out.push_str(&section(&lines.collect::<Vec<_>>(), style));
             out.push('\n');
         }
         out.push_str(&summary(&self.lines));
@@ -30,8 +30,8 @@ impl Show for CheckResponse {
     }
 }
 
-/// Whether everything was well; what the user chose to ignore is.
-pub fn all_well(lines: &[CheckLine]) -> bool {
+/// Whether every check passed or is ignored.
+pub fn all_passed(lines: &[CheckLine]) -> bool {
     lines.iter().all(|line| match severity(line) {
         Severity::Ok | Severity::Ignored => true,
         Severity::Warning | Severity::Fatal | Severity::Unspecified => false,
@@ -44,7 +44,7 @@ fn severity(line: &CheckLine) -> Severity {
         .map_or(Severity::Unspecified, Finding::severity)
 }
 
-/// In the order in which they first occur.
+/// The categories in order of first appearance.
 fn categories(lines: &[CheckLine]) -> Vec<&str> {
     let mut found: Vec<&str> = Vec::new();
     for line in lines {
@@ -55,37 +55,38 @@ fn categories(lines: &[CheckLine]) -> Vec<&str> {
     found
 }
 
-/// On a screen, what thousands of nodes have passed would hide what one has not.
-fn section(lines: &[&CheckLine], look: &Look) -> String {
+/// On a terminal, the passed checks of a large cluster are only counted, so that they do not hide the failures.
+fn section(lines: &[&CheckLine], style: &Style) -> String {
     let nodes: BTreeSet<&str> = lines.iter().map(|line| line.node.as_str()).collect();
-    let short = nodes.len() > FEW && look.is_screen() && !look.wide;
+    let short = nodes.len() > MAX_ROWS && style.is_terminal() && !style.wide;
     let shown = lines
         .iter()
         .filter(|it| !short || severity(it) != Severity::Ok);
-    let mut shown: Vec<String> = shown.map(|line| one(line, look)).collect();
-    let (mark, passed) = (look.paint(Tone::Good, "✓"), lines.len() - shown.len());
+    let mut shown: Vec<String> = shown.map(|line| check_line(line, style)).collect();
+    let (mark, passed) = (style.symbol(Tone::Good), lines.len() - shown.len());
     if passed > 0 {
-        shown.push(format!("  {mark} {passed} passed: -o wide shows each\n"));
+        shown.push(format!(
+            "  {mark} {passed} passed (use -o wide to list all)\n"
+        ));
     }
     shown.concat()
 }
 
-fn one(line: &CheckLine, look: &Look) -> String {
-    let (mark, tone) = match severity(line) {
-        Severity::Ok => ("✓", Tone::Good),
-        Severity::Warning => ("‼", Tone::Warn),
-        Severity::Fatal => ("×", Tone::Bad),
-        Severity::Ignored => ("○", Tone::Dim),
-        Severity::Unspecified => ("?", Tone::Warn),
+fn check_line(line: &CheckLine, style: &Style) -> String {
+    let mark = match severity(line) {
+        Severity::Ok => style.symbol(Tone::Good),
+        Severity::Warning => style.symbol(Tone::Warn),
+        Severity::Fatal => style.symbol(Tone::Bad),
+        Severity::Ignored => style.symbol(Tone::Dim),
+        Severity::Unspecified => style.paint(Tone::Warn, "?"),
     };
     let finding = line.finding.clone().unwrap_or_default();
-    let mark = look.paint(tone, mark);
     let mut out = format!("  {mark} {}  {}", clean(&line.node), clean(&finding.name));
     match &finding.problem {
         None => out.push('\n'),
         Some(problem) => {
             out.push_str(": ");
-            out.push_str(&problem_lines(problem, "      ", look));
+            out.push_str(&problem_lines(problem, "      ", style));
         }
     }
     out
@@ -117,30 +118,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_many_nodes_a_screen_shows_what_is_wrong() {
+    fn terminal_shows_only_failures_of_many_nodes() {
         let line = |number| CheckLine {
             category: "node".into(),
             node: format!("w{number}"),
             finding: Some(Finding {
                 name: "Agent".into(),
-                severity: if number == 7 {
-                    Severity::Fatal
-                } else {
-                    Severity::Ok
-                }
-                .into(),
+                severity: match number {
+                    7 => Severity::Fatal.into(),
+                    _ => Severity::Ok.into(),
+                },
                 problem: None,
             }),
         };
-        let answer = CheckResponse {
+        let response = CheckResponse {
             lines: (0..100).map(line).collect(),
         };
         let shown = |wide| {
-            answer.table(&Look {
-                color: false,
+            response.table(&Style {
                 width: Some(80),
                 wide,
-                now_ms: 0,
+                ..Style::default()
             })
         };
         assert!(shown(false).starts_with("node\n  × w7  Agent\n  ✓ 99 passed"));

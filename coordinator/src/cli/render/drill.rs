@@ -1,13 +1,13 @@
-//! `quorate drill`: what it would do, and what clients noticed.
+//! `quorate drill`: the plan and the measured impact on clients.
 
 use super::Show;
 use super::plan::{Outline, nodes};
-use crate::cli::text::{Look, Tone, clean};
+use crate::cli::text::{Style, Tone, clean};
 use quorate_proto::v1::{DrillPart, Measured, PlanDrillResponse};
 
 impl Show for PlanDrillResponse {
-    fn table(&self, look: &Look) -> String {
-        let cluster = look.paint(Tone::Strong, clean(&self.cluster));
+    fn table(&self, style: &Style) -> String {
+        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
         let what = match self.part() {
             DrillPart::ControlPlane => "the control plane of ",
             DrillPart::LoadBalancer => "the load balancer of ",
@@ -23,7 +23,7 @@ impl Show for PlanDrillResponse {
             refusals: &self.refusals,
             ..Outline::default()
         }
-        .text(look)
+        .text(style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -32,16 +32,16 @@ impl Show for PlanDrillResponse {
 }
 
 impl Show for Measured {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1000.0);
         let lost = match self.lost {
-            0 => look.paint(Tone::Good, "none"),
-            lost => look.paint(Tone::Bad, lost),
+            0 => style.paint(Tone::Good, "none"),
+            lost => style.paint(Tone::Bad, lost),
         };
-        // Only a pod has a successor, and nothing is written then.
+        // Only a pod drill makes no writes.
         if self.writes == 0 {
             return format!(
-                "successor ready after    {}: {}\nnone of its kind ready   {}\nvolumes lost             {lost} of {}\n",
+                "Replacement ready after:  {}: {}\nTime with no ready pod:   {}\nVolumes lost:             {lost} of {}\n",
                 seconds(self.away_ms),
                 clean(&self.detail),
                 seconds(self.longest_gap_ms),
@@ -50,10 +50,10 @@ impl Show for Measured {
         }
         let why = match self.detail.is_empty() {
             true => String::new(),
-            false => format!(", the last one: {}", clean(&self.detail)),
+            false => format!(", last error: {}", clean(&self.detail)),
         };
         format!(
-            "longest gap for clients  {}\nwas down for             {}\nwrites acknowledged      {}\nwrites failed            {}{why}\nacknowledged and lost    {lost}\n",
+            "Longest client outage:     {}\nComponent downtime:        {}\nWrites acknowledged:       {}\nWrites failed:             {}{why}\nAcknowledged writes lost:  {lost}\n",
             seconds(self.longest_gap_ms),
             seconds(self.away_ms),
             self.writes,

@@ -1,87 +1,83 @@
-//! `quorate endpoint show`: where a cluster is reached, and every place that says so.
+//! `quorate endpoint show`: a cluster's endpoint and every reference to it.
 
-use super::plan::short_list;
 use super::rotation::{address, from_to};
-use super::{Show, count};
+use super::{Show, collapse, count, section, short_list};
 use crate::cli::text::units::{relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean, flat};
+use crate::cli::text::{Cell, Column, Style, Table, Tone, clean, one_line};
 use quorate_proto::v1::{EndpointCarrier, MemberNames, RotationInfo, ShowEndpointResponse};
 
-/// How an object of the cluster, which is on no node, is shown.
+/// The NODE column of a Kubernetes object.
 const NO_NODE: &str = "(cluster)";
 
 impl Show for ShowEndpointResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         let mut out = format!(
             "{}  {}{}\n",
-            look.paint(Tone::Strong, clean(&self.cluster)),
+            style.paint(Tone::Strong, clean(&self.cluster)),
             address(self.endpoint.as_ref()),
             served_by(&self.served_by),
         );
         if let Some(rotation) = &self.rotation {
-            out.push_str(&under_way(rotation, look));
+            out.push_str(&rotation_lines(rotation, style));
         }
-        section(&mut out, "Places", &carriers(&self.carriers, look), look);
-        section(
-            &mut out,
-            "Serving names",
-            &members(&self.members, look),
-            look,
-        );
-        out.push_str(&left_to_you(&self.carriers, look));
-        out.push_str(&summary(self, look));
+        let references = reference_table(&self.carriers, style);
+        section(&mut out, "  ", "References", "", &references, style);
+        let sans = members(&self.members, style);
+        section(&mut out, "  ", "Certificate SANs", "", &sans, style);
+        out.push_str(&manual_steps(&self.carriers, style));
+        out.push_str(&summary(self, style));
         out
     }
 
-    /// NODE:PLACE of each carrier.
+    /// `NODE:LOCATION` of each reference.
     fn names(&self) -> Vec<String> {
         let name = |one: &EndpointCarrier| format!("{}:{}", node(one), one.place);
         self.carriers.iter().map(name).collect()
     }
 }
 
-/// What scripts ask: is everything known, and does nothing hold another address?
-pub fn in_line(answer: &ShowEndpointResponse) -> bool {
-    answer.carriers.iter().all(fine) && answer.members.iter().all(complete)
+/// Whether every reference and certificate is known and matches the endpoint.
+pub fn is_in_sync(response: &ShowEndpointResponse) -> bool {
+    response.carriers.iter().all(is_current) && response.members.iter().all(has_all_sans)
 }
 
-/// What a repair is about: the places that hold another address, and members that lack names.
-pub fn strays(answer: &ShowEndpointResponse, look: &Look) -> String {
-    let stray = answer.carriers.iter().filter(|one| one.state == "stray");
-    let lacking = answer
+/// What `endpoint repair` would fix: drifted references, and certificates that lack SANs.
+pub fn drift(response: &ShowEndpointResponse, style: &Style) -> String {
+    let stray = response.carriers.iter().filter(|one| one.state == "stray");
+    let lacking = response
         .members
         .iter()
         .filter(|one| one.known && !one.missing.is_empty());
     let mut out = String::new();
-    let strays: Vec<EndpointCarrier> = stray.cloned().collect();
-    out.push_str(&carriers(&strays, look));
+    let drift: Vec<EndpointCarrier> = stray.cloned().collect();
+    out.push_str(&reference_table(&drift, style));
     for member in lacking {
         let missing = member.missing.join(", ");
         out.push_str(&format!(
-            "{} does not serve as {}\n",
+            "the certificate of {} is missing the SANs {}\n",
             clean(&member.node),
             clean(&missing)
         ));
     }
-    let cluster = clean(&answer.cluster);
-    let endpoint = address(answer.endpoint.as_ref());
+    let cluster = clean(&response.cluster);
+    let endpoint = address(response.endpoint.as_ref());
     match out.is_empty() {
         true => {
-            format!("Nothing is known to be astray in {cluster}, whose endpoint is {endpoint}.\n")
+            format!("No known drift from endpoint {endpoint} in {cluster}.\n")
         }
-        false => format!("Astray in {cluster}, whose endpoint is {endpoint}:\n\n{out}"),
+        false => format!("Drift from endpoint {endpoint} in {cluster}:\n\n{out}"),
     }
 }
 
-/// Known states are listed: what a newer coordinator may say is not taken for well.
-fn fine(carrier: &EndpointCarrier) -> bool {
+/// Lists the good states, so that an unknown state from a newer coordinator does not pass.
+fn is_current(carrier: &EndpointCarrier) -> bool {
     matches!(
         carrier.state.as_str(),
         "in-line" | "local" | "earlier" | "outside"
     )
 }
 
-fn complete(member: &MemberNames) -> bool {
+fn has_all_sans(member: &MemberNames) -> bool {
     member.known && member.missing.is_empty()
 }
 
@@ -96,130 +92,115 @@ fn served_by(word: &str) -> String {
     match word {
         "" => String::new(),
         "first-member" => ", served by the first member".to_owned(),
-        "managed" => ", served by load balancers of quorate".to_owned(),
-        "external" => ", served by something outside of quorate".to_owned(),
+        "managed" => ", served by managed load balancers".to_owned(),
+        "external" => ", managed externally".to_owned(),
         other => format!(", served by {}", clean(other)),
     }
 }
 
-fn under_way(rotation: &RotationInfo, look: &Look) -> String {
+fn rotation_lines(rotation: &RotationInfo, style: &Style) -> String {
     let direction = if rotation.rolling_back {
-        look.paint(Tone::Warn, ", rolling back")
+        style.paint(Tone::Warn, ", rolling back")
     } else {
         String::new()
     };
     let mut out = format!(
         "  rotation: {}, stage {}{direction}\n",
         from_to(rotation.from.as_ref(), rotation.to.as_ref()),
-        look.paint(Tone::Strong, clean(&rotation.stage)),
+        style.paint(Tone::Strong, clean(&rotation.stage)),
     );
     for reason in &rotation.waiting_on {
-        out.push_str(&format!("  waits for: {}\n", flat(reason)));
+        out.push_str(&format!("  waiting for: {}\n", one_line(reason)));
     }
     if !rotation.behind.is_empty() {
         let nodes = clean(&rotation.behind.join(", ")).into_owned();
-        let nodes = look.paint(Tone::Warn, nodes);
-        out.push_str(&format!(
-            "  behind: {nodes} (brought along when reachable)\n"
-        ));
+        let nodes = style.paint(Tone::Warn, nodes);
+        out.push_str(&format!("  behind: {nodes} (updated when reachable)\n"));
     }
     let end = rotation.soak_ends_unix_ms;
     if end != 0 {
-        let when = relative(look.now_ms, end);
+        let when = relative(style.now_ms, end);
         out.push_str(&format!("  soak ends: {when} ({})\n", rfc3339(end)));
     }
     if !rotation.operation.is_empty() {
         let id = clean(&rotation.operation);
-        out.push_str(&format!("  under way: quorate operation watch {id}\n"));
+        out.push_str(&format!("  in progress: quorate operation watch {id}\n"));
     }
     out
 }
 
-fn carriers(all: &[EndpointCarrier], look: &Look) -> String {
+fn reference_table(all: &[EndpointCarrier], style: &Style) -> String {
     const COLUMNS: &[Column] = &[
         Column::new("NODE"),
-        Column::path("PLACE"),
+        Column::path("LOCATION"),
         Column::new("VALUE"),
         Column::new("STATE"),
         Column::wide("NEXT"),
     ];
-    let mut grid = Grid::new(COLUMNS);
-    for (nodes, one) in grouped(all, look) {
-        grid.row([
+    let mut table = Table::new(COLUMNS);
+    for (nodes, one) in grouped(all, style) {
+        table.row([
             nodes.into(),
             (&one.place).into(),
             (&one.value).into(),
-            Item::state(&one.state),
+            Cell::state(&one.state),
             (&one.next).into(),
         ]);
     }
-    grid.render(&indented(look))
+    table.render(&style.indented())
 }
 
-/// Many nodes whose place says the same share a line, unless `-o wide`.
-fn grouped<'a>(all: &'a [EndpointCarrier], look: &Look) -> Vec<(String, &'a EndpointCarrier)> {
-    type Group<'a> = (Vec<&'a str>, &'a EndpointCarrier);
-    let same = |a: &EndpointCarrier, b: &EndpointCarrier| {
-        (&a.place, &a.value, &a.state, &a.next) == (&b.place, &b.value, &b.state, &b.next)
+/// The rows of the table: the node names, and the reference that they share.
+fn grouped<'a>(all: &'a [EndpointCarrier], style: &Style) -> Vec<(String, &'a EndpointCarrier)> {
+    let groups = collapse(all, |it| (&it.place, &it.value, &it.state, &it.next), style);
+    let row = |group: Vec<&'a EndpointCarrier>| {
+        let nodes: Vec<&str> = group.iter().map(|one| node(one)).collect();
+        (short_list(&nodes), group[0])
     };
-    let mut groups: Vec<Group<'_>> = Vec::new();
-    for one in all {
-        match groups.iter_mut().find(|(_, first)| same(first, one)) {
-            Some((nodes, _)) => nodes.push(node(one)),
-            None => groups.push((vec![node(one)], one)),
-        }
-    }
-    let many = |(nodes, _): &Group<'_>| nodes.len() > super::plan::NODES_A_LINE;
-    if look.wide || !groups.iter().any(many) {
-        return all.iter().map(|one| (node(one).to_owned(), one)).collect();
-    }
-    groups
-        .into_iter()
-        .map(|(nodes, one)| (short_list(&nodes), one))
-        .collect()
+    groups.into_iter().map(row).collect()
 }
 
-fn members(all: &[MemberNames], look: &Look) -> String {
+fn members(all: &[MemberNames], style: &Style) -> String {
     const COLUMNS: &[Column] = &[
         Column::new("NODE"),
         Column::new("COUNT"),
         Column::text("MISSING"),
-        Column::wide("NAMES"),
+        Column::wide("SANS"),
     ];
-    let mut grid = Grid::new(COLUMNS);
+    let mut table = Table::new(COLUMNS);
     for member in all {
         let (number, missing) = match (member.known, member.missing.is_empty()) {
-            (false, _) => (String::new(), Item::state("unknown")),
+            (false, _) => (String::new(), Cell::state("unknown")),
             (true, true) => (member.names.len().to_string(), "".into()),
             (true, false) => (
                 member.names.len().to_string(),
-                Item::new(Tone::Bad, member.missing.join(", ")),
+                Cell::new(Tone::Bad, member.missing.join(", ")),
             ),
         };
-        grid.row([
+        table.row([
             (&member.node).into(),
             number.into(),
             missing,
             member.names.join(", ").into(),
         ]);
     }
-    grid.render(&indented(look))
+    table.render(&style.indented())
 }
 
-/// What quorate does not do itself. Sentences, which would not fit into a column.
-fn left_to_you(all: &[EndpointCarrier], look: &Look) -> String {
+/// The manual steps, which are too long for a table column.
+fn manual_steps(all: &[EndpointCarrier], style: &Style) -> String {
     let mut out = String::new();
-    for (nodes, one) in grouped(all, look) {
+    for (nodes, one) in grouped(all, style) {
         if one.next.is_empty() {
             continue;
         }
-        let mark = look.paint(Tone::Warn, "‼");
+        let mark = style.symbol(Tone::Warn);
         let (place, value) = (clean(&one.place), clean(&one.value));
-        let next = look.paint(Tone::Dim, "next: ");
+        let next = style.paint(Tone::Dim, "next: ");
         out.push_str(&format!(
             "{mark} {}  {place}: {value}\n    {next}{}\n",
             clean(&nodes),
-            flat(&one.next)
+            one_line(&one.next)
         ));
     }
     if out.is_empty() {
@@ -228,9 +209,9 @@ fn left_to_you(all: &[EndpointCarrier], look: &Look) -> String {
     format!("\n{out}")
 }
 
-fn summary(answer: &ShowEndpointResponse, look: &Look) -> String {
+fn summary(response: &ShowEndpointResponse, style: &Style) -> String {
     let mut states: Vec<(&str, usize)> = Vec::new();
-    for one in &answer.carriers {
+    for one in &response.carriers {
         match states.iter_mut().find(|(state, _)| *state == one.state) {
             Some((_, number)) => *number += 1,
             None => states.push((&one.state, 1)),
@@ -240,41 +221,24 @@ fn summary(answer: &ShowEndpointResponse, look: &Look) -> String {
         .iter()
         .map(|(state, number)| format!("{number} {}", clean(state)))
         .collect();
-    let lacking = answer.members.iter().filter(|one| !complete(one)).count();
+    let lacking = response
+        .members
+        .iter()
+        .filter(|one| !has_all_sans(one))
+        .count();
     if lacking > 0 {
         parts.push(format!(
-            "{lacking} of {} without all names",
-            count(answer.members.len(), "member", "members")
+            "{lacking} of {} with missing or unknown SANs",
+            count(response.members.len(), "certificate", "certificates")
         ));
     }
-    let mark = if in_line(answer) {
-        look.paint(Tone::Good, "✓")
-    } else {
-        look.paint(Tone::Bad, "×")
-    };
+    let healthy = is_in_sync(response);
+    let mark = style.symbol(if healthy { Tone::Good } else { Tone::Bad });
     if parts.is_empty() {
-        // Of an etcd cluster only the certificates carry the address.
-        let members = count(answer.members.len(), "member", "members");
-        return format!("\n{mark} {members} with all names\n");
+        // In an etcd cluster, only the certificates contain the address.
+        let members = count(response.members.len(), "certificate", "certificates");
+        return format!("\n{mark} {members} with all SANs\n");
     }
-    let places = count(answer.carriers.len(), "place", "places");
-    format!("\n{mark} {places}: {}\n", parts.join(", "))
-}
-
-fn section(out: &mut String, title: &str, body: &str, look: &Look) {
-    if body.is_empty() {
-        return;
-    }
-    out.push_str(&format!("\n  {}\n", look.paint(Tone::Strong, title)));
-    for row in body.lines() {
-        out.push_str(&format!("  {row}\n"));
-    }
-}
-
-/// Tables stand two columns in.
-fn indented(look: &Look) -> Look {
-    Look {
-        width: look.width.map(|width| width.saturating_sub(2)),
-        ..*look
-    }
+    let references = count(response.carriers.len(), "reference", "references");
+    format!("\n{mark} {references}: {}\n", parts.join(", "))
 }

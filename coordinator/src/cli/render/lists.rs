@@ -1,15 +1,15 @@
-//! Plain lists: tokens, certificates, the audit trail, artifacts.
+//! Simple lists: tokens, snapshots, issued certificates, the audit log and artifacts.
 
 use super::Show;
 use crate::cli::text::units::{bytes, ms, relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, json};
+use crate::cli::text::{Cell, Column, Style, Table, json};
 use quorate_proto::v1::{
     ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse, ListSnapshotsResponse,
     ListTokensResponse,
 };
 
 impl Show for ListTokensResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         const COLUMNS: &[Column] = &[
             Column::new("ID"),
             Column::new("STATE"),
@@ -19,24 +19,24 @@ impl Show for ListTokensResponse {
             Column::wide("CREATED"),
             Column::wide("EXPIRES AT"),
         ];
-        let mut grid = Grid::new(COLUMNS);
+        let mut table = Table::new(COLUMNS);
         for token in &self.tokens {
             let node = if token.node.is_empty() {
                 "any"
             } else {
                 &token.node
             };
-            grid.row([
+            table.row([
                 (&token.id).into(),
-                Item::state(&token.state),
+                Cell::state(&token.state),
                 node.into(),
-                relative(look.now_ms, ms(token.expires_unix)).into(),
+                relative(style.now_ms, ms(token.expires_unix)).into(),
                 (&token.used_by).into(),
                 rfc3339(ms(token.created_unix)).into(),
                 rfc3339(ms(token.expires_unix)).into(),
             ]);
         }
-        or_none(&grid, look, "No tokens. Make one: quorate token create")
+        table.render_or("No tokens. Create one: quorate token create", style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -45,30 +45,30 @@ impl Show for ListTokensResponse {
 }
 
 impl Show for ListSnapshotsResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         const COLUMNS: &[Column] = &[
             Column::new("CLUSTER"),
             Column::new("ID"),
-            Column::new("TAKEN"),
+            Column::new("CREATED"),
             Column::new("NODE"),
             Column::new("SIZE"),
             Column::new("REVISION"),
             Column::path("FILE"),
             Column::wide("ETCD"),
-            Column::wide("TAKEN AT"),
+            Column::wide("CREATED AT"),
             Column::wide("SHA-256"),
         ];
-        let mut grid = Grid::new(COLUMNS);
+        let mut table = Table::new(COLUMNS);
         for line in &self.snapshots {
             let info = line.snapshot.clone().unwrap_or_default();
             let node = match line.connected {
                 true => line.node.clone(),
-                false => format!("{} (away)", line.node),
+                false => format!("{} (disconnected)", line.node),
             };
-            grid.row([
+            table.row([
                 (&line.cluster).into(),
                 (&info.id).into(),
-                relative(look.now_ms, info.taken_unix_ms).into(),
+                relative(style.now_ms, info.taken_unix_ms).into(),
                 node.into(),
                 bytes(info.bytes).into(),
                 info.revision.to_string().into(),
@@ -78,18 +78,11 @@ impl Show for ListSnapshotsResponse {
                 (&info.sha256).into(),
             ]);
         }
-        or_none(
-            &grid,
-            look,
-            "No snapshots. Take one: quorate snapshot create",
-        )
+        table.render_or("No snapshots. Create one: quorate snapshot create", style)
     }
 
     fn names(&self) -> Vec<String> {
-        let ids = self
-            .snapshots
-            .iter()
-            .filter_map(|line| line.snapshot.as_ref());
+        let ids = self.snapshots.iter().flat_map(|line| &line.snapshot);
         let mut names: Vec<String> = ids.map(|info| info.id.clone()).collect();
         names.dedup();
         names
@@ -97,7 +90,7 @@ impl Show for ListSnapshotsResponse {
 }
 
 impl Show for ListCertificatesResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         const COLUMNS: &[Column] = &[
             Column::new("IDENTITY"),
             Column::new("STATE"),
@@ -106,45 +99,43 @@ impl Show for ListCertificatesResponse {
             Column::wide("ISSUED AT"),
             Column::wide("EXPIRES AT"),
         ];
-        let mut grid = Grid::new(COLUMNS);
+        let mut table = Table::new(COLUMNS);
         for one in &self.certificates {
-            let state = match (one.revoked, ms(one.expires_unix) <= look.now_ms) {
+            let state = match (one.revoked, ms(one.expires_unix) <= style.now_ms) {
                 (true, _) => "revoked",
                 (false, true) => "expired",
                 (false, false) => "live",
             };
-            grid.row([
+            table.row([
                 (&one.identity).into(),
-                Item::state(state),
-                relative(look.now_ms, ms(one.expires_unix)).into(),
+                Cell::state(state),
+                relative(style.now_ms, ms(one.expires_unix)).into(),
                 (&one.serial).into(),
                 rfc3339(ms(one.issued_unix)).into(),
                 rfc3339(ms(one.expires_unix)).into(),
             ]);
         }
-        or_none(&grid, look, "No certificates were issued.")
+        table.render_or("No certificates have been issued.", style)
     }
 
     fn names(&self) -> Vec<String> {
-        self.certificates
-            .iter()
-            .map(|one| one.serial.clone())
-            .collect()
+        let all = self.certificates.iter();
+        all.map(|one| one.serial.clone()).collect()
     }
 }
 
 impl Show for ListAuditResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         const COLUMNS: &[Column] = &[
             Column::new("TIME"),
-            Column::new("WHO"),
-            Column::new("WHAT"),
+            Column::new("USER"),
+            Column::new("ACTION"),
             Column::text("DETAIL"),
             Column::wide("SEQUENCE"),
         ];
-        let mut grid = Grid::new(COLUMNS);
+        let mut table = Table::new(COLUMNS);
         for entry in &self.entries {
-            grid.row([
+            table.row([
                 rfc3339(entry.unix_ms).into(),
                 (&entry.who).into(),
                 (&entry.what).into(),
@@ -152,19 +143,17 @@ impl Show for ListAuditResponse {
                 entry.sequence.to_string().into(),
             ]);
         }
-        or_none(&grid, look, "Nothing happened yet.")
+        table.render_or("The audit log is empty.", style)
     }
 
     fn names(&self) -> Vec<String> {
-        self.entries
-            .iter()
-            .map(|entry| entry.sequence.to_string())
-            .collect()
+        let all = self.entries.iter();
+        all.map(|entry| entry.sequence.to_string()).collect()
     }
 }
 
 impl Show for ListArtifactsResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         const COLUMNS: &[Column] = &[
             Column::new("NAME"),
             Column::new("KIND"),
@@ -174,14 +163,14 @@ impl Show for ListArtifactsResponse {
             Column::wide("ARCHITECTURE"),
             Column::wide("DIGEST"),
         ];
-        let mut grid = Grid::new(COLUMNS);
+        let mut table = Table::new(COLUMNS);
         for one in &self.artifacts {
             let content = if one.images.is_empty() {
                 one.package.clone()
             } else {
                 one.images.join(", ")
             };
-            grid.row([
+            table.row([
                 (&one.name).into(),
                 json::artifact_kind_name(one.kind()).into(),
                 bytes(one.size).into(),
@@ -191,23 +180,10 @@ impl Show for ListArtifactsResponse {
                 (&one.digest).into(),
             ]);
         }
-        or_none(
-            &grid,
-            look,
-            "No artifacts. Add some: quorate artifacts add PATH",
-        )
+        table.render_or("No artifacts. Add some: quorate artifacts add PATH", style)
     }
 
     fn names(&self) -> Vec<String> {
         self.artifacts.iter().map(|one| one.name.clone()).collect()
-    }
-}
-
-/// The table, or a sentence in place of an empty one.
-pub fn or_none(grid: &Grid, look: &Look, none: &str) -> String {
-    if grid.is_empty() {
-        format!("{none}\n")
-    } else {
-        grid.render(look)
     }
 }

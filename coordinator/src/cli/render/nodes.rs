@@ -1,13 +1,12 @@
 //! `quorate nodes`.
 
-use super::lists::or_none;
 use super::{Show, counts, roles};
 use crate::cli::text::units::{bytes, duration, ms, relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone};
+use crate::cli::text::{Cell, Column, Style, Table, Tone};
 use quorate_proto::v1::{ListNodesResponse, NodeInfo};
 use std::time::Duration;
 
-/// Clock offset that etcd and certificates begin to mind.
+/// The clock offset from which etcd and certificate checks can be affected.
 const OFFSET_MS: u64 = 1_000;
 
 const COLUMNS: &[Column] = &[
@@ -30,15 +29,15 @@ const COLUMNS: &[Column] = &[
     Column::wide("CLOCK"),
     Column::wide("OS"),
     Column::wide("KERNEL"),
-    Column::wide("CERTIFICATE ENDS"),
+    Column::wide("CERTIFICATE EXPIRES"),
     Column::wide("ID"),
 ];
 
 impl Show for ListNodesResponse {
-    fn table(&self, look: &Look) -> String {
-        let mut grid = Grid::new(COLUMNS);
+    fn table(&self, style: &Style) -> String {
+        let mut table = Table::new(COLUMNS);
         for node in &self.nodes {
-            grid.row(row(node, look));
+            table.row(row(node, style));
         }
         let counted = self.counts.unwrap_or_default();
         let states = [
@@ -48,13 +47,13 @@ impl Show for ListNodesResponse {
         ];
         let states = states.map(|(number, word)| (number as usize, word));
         let all: usize = states.iter().map(|(number, _)| number).sum();
-        let table = or_none(&grid, look, "No nodes. Enrol one: quorate token create");
+        let table = table.render_or("No nodes. Enroll one: quorate token create", style);
         if all <= self.nodes.len() {
             return table;
         }
         let more = all - self.nodes.len();
         format!(
-            "{all} nodes: {}\n\n{table}\nand {more} more: quorate nodes --state lost, or --limit {all}\n",
+            "{all} nodes: {}\n\n{table}\n... and {more} more (use --state lost or --limit {all})\n",
             counts(states)
         )
     }
@@ -64,16 +63,16 @@ impl Show for ListNodesResponse {
     }
 }
 
-fn row(node: &NodeInfo, look: &Look) -> [Item; 21] {
+fn row(node: &NodeInfo, style: &Style) -> [Cell; 21] {
     let host = node.host.clone().unwrap_or_default();
-    // Nothing is known of a node that never reported; 0 would be a claim.
+    // A node that never reported shows no value instead of 0.
     let known = |known: bool, text: String| if known { text } else { String::new() };
     let address = host.addresses.first().unwrap_or(&node.peer_address);
-    let version = |of: &str| Item::from(host.versions.get(of).cloned().unwrap_or_default());
+    let version = |of: &str| Cell::from(host.versions.get(of).cloned().unwrap_or_default());
     [
         (&node.name).into(),
         agent(node),
-        relative(look.now_ms, node.last_seen_unix_ms).into(),
+        relative(style.now_ms, node.last_seen_unix_ms).into(),
         (&node.cluster).into(),
         roles(&node.roles, node.distribution()).into(),
         (&node.zone).into(),
@@ -95,15 +94,15 @@ fn row(node: &NodeInfo, look: &Look) -> [Item; 21] {
     ]
 }
 
-fn agent(node: &NodeInfo) -> Item {
-    Item::state(match (node.revoked, node.connected) {
+fn agent(node: &NodeInfo) -> Cell {
+    Cell::state(match (node.revoked, node.connected) {
         (true, _) => "revoked",
         (false, true) => "connected",
         (false, false) => "lost",
     })
 }
 
-fn clock(node: &NodeInfo) -> Item {
+fn clock(node: &NodeInfo) -> Cell {
     if node.host.is_none() {
         return "".into();
     }
@@ -114,7 +113,7 @@ fn clock(node: &NodeInfo) -> Item {
     } else {
         Tone::Warn
     };
-    Item::new(
+    Cell::new(
         tone,
         format!("{sign}{}", duration(Duration::from_millis(size))),
     )

@@ -1,10 +1,10 @@
-//! `quorate operation list`, and what is said when an operation has ended.
+//! `quorate operation list`, and the result line of a finished operation.
 
 use super::Show;
-use super::lists::or_none;
+
 use crate::cli::failure::problem_lines;
-use crate::cli::text::units::{duration, relative, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean};
+use crate::cli::text::units::{duration, elapsed, relative, rfc3339};
+use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{ListOperationsResponse, OperationInfo};
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ const COLUMNS: &[Column] = &[
     Column::new("KIND"),
     Column::new("STATE"),
     Column::new("STARTED"),
-    Column::new("TOOK"),
-    Column::new("BY"),
+    Column::new("DURATION"),
+    Column::new("USER"),
     Column::text("PROBLEM"),
     Column::wide("STARTED AT"),
     Column::wide("MEMBERSHIP HELD"),
@@ -23,17 +23,17 @@ const COLUMNS: &[Column] = &[
 ];
 
 impl Show for ListOperationsResponse {
-    fn table(&self, look: &Look) -> String {
-        let mut grid = Grid::new(COLUMNS);
+    fn table(&self, style: &Style) -> String {
+        let mut table = Table::new(COLUMNS);
         for one in &self.operations {
             let problem = one.problem.as_ref().map(|problem| problem.what.as_str());
-            grid.row([
+            table.row([
                 (&one.id).into(),
                 (&one.cluster).into(),
                 (&one.kind).into(),
-                Item::state(&one.state),
-                relative(look.now_ms, one.started_unix_ms).into(),
-                took(one, look.now_ms).into(),
+                Cell::state(&one.state),
+                relative(style.now_ms, one.started_unix_ms).into(),
+                duration_of(one, style.now_ms).into(),
                 (&one.ordered_by).into(),
                 problem.unwrap_or_default().into(),
                 rfc3339(one.started_unix_ms).into(),
@@ -41,11 +41,7 @@ impl Show for ListOperationsResponse {
                 one.rejected_etcd_calls.to_string().into(),
             ]);
         }
-        or_none(
-            &grid,
-            look,
-            "No operations. Start one: quorate apply -f FILE",
-        )
+        table.render_or("No operations. Start one: quorate apply -f FILE", style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -53,19 +49,16 @@ impl Show for ListOperationsResponse {
     }
 }
 
-/// How long it ran, or runs by now.
-pub fn took(operation: &OperationInfo, now_ms: i64) -> String {
+/// The duration of the operation, up to now if it is still running.
+pub fn duration_of(operation: &OperationInfo, now_ms: i64) -> String {
     let end = match operation.finished_unix_ms {
         0 => now_ms,
         end => end,
     };
-    let length = end.saturating_sub(operation.started_unix_ms);
-    duration(Duration::from_millis(
-        u64::try_from(length).unwrap_or_default(),
-    ))
+    elapsed(operation.started_unix_ms, end)
 }
 
-pub fn is_over(operation: &OperationInfo) -> bool {
+pub fn is_finished(operation: &OperationInfo) -> bool {
     operation.state != "running"
 }
 
@@ -73,39 +66,39 @@ pub fn succeeded(operation: &OperationInfo) -> bool {
     operation.state == "done"
 }
 
-/// One line and, when it failed, why.
-pub fn ending(operation: &OperationInfo, look: &Look) -> String {
+/// The result line, followed by the problem if the operation failed.
+pub fn result_line(operation: &OperationInfo, style: &Style) -> String {
     let cluster = clean(&operation.cluster);
-    let took = took(operation, look.now_ms);
+    let took = duration_of(operation, style.now_ms);
     if succeeded(operation) {
-        let mark = look.paint(Tone::Good, "✓");
+        let mark = style.symbol(Tone::Good);
         if operation.kind != "apply" {
             let kind = clean(&operation.kind);
-            return format!("{mark} {cluster}: {kind} is done, after {took}\n");
+            return format!("{mark} {cluster}: {kind} completed in {took}\n");
         }
         let held = duration(Duration::from_millis(operation.membership_held_ms));
         if !operation.pending_settings.is_empty() {
-            let mark = look.paint(Tone::Warn, "‼");
+            let mark = style.symbol(Tone::Warn);
             let pending = operation.pending_settings.iter();
             let lines: String = pending
                 .map(|it| format!("  {}\n", clean(&it.message)))
                 .collect();
             return format!(
-                "{mark} {cluster}: apply is done after {took} (membership changes: {held}), but the cluster still differs from its file:\n{lines}"
+                "{mark} {cluster}: apply completed in {took} (membership changes: {held}), but the cluster still differs from its file:\n{lines}"
             );
         }
         return format!(
-            "{mark} {cluster} is as its file says, after {took} (membership changes: {held})\n"
+            "{mark} {cluster}: apply completed in {took} (membership changes: {held})\n"
         );
     }
-    let mark = look.paint(Tone::Bad, "×");
+    let mark = style.symbol(Tone::Bad);
     let mut out = format!(
         "{mark} {cluster}: {} after {took}\n",
         clean(&operation.state)
     );
     if let Some(problem) = &operation.problem {
         out.push_str("  ");
-        out.push_str(&problem_lines(problem, "    ", look));
+        out.push_str(&problem_lines(problem, "    ", style));
     }
     out
 }

@@ -1,39 +1,41 @@
-//! `quorate plan`: what would be done, in which order, and what it does to the quorum. [`Outline`] is how every plan is shown.
+//! `quorate plan`: the steps in order and their effect on quorum. [`Outline`] is the layout of every kind of plan.
 
-use super::{Show, count};
+use super::{Show, collapse, count, section, short_list};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean};
+use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{PlanResponse, PlanStage, PlanStep, Problem, QuorumEffect, ZoneEffect};
 
-/// More nodes than this with one and the same step share a line, unless `-o wide`.
-pub(super) const NODES_A_LINE: usize = 5;
-
 impl Show for PlanResponse {
-    fn table(&self, look: &Look) -> String {
-        let mut effects = quorum(&self.quorum, look);
-        let zones = zones(&self.zones, look);
-        section(&mut effects, "If a zone is lost", &zones, look);
+    fn table(&self, style: &Style) -> String {
+        let mut effects = quorum(&self.quorum, style);
+        let zones = zones(&self.zones, style);
+        section(&mut effects, "", "If a zone is lost", "", &zones, style);
         let steps = self.stages.iter().flat_map(|stage| &stage.steps);
         let changes = steps.filter(|step| step.membership_change).count();
         let changes = count(changes, "membership change", "membership changes");
         if self.only_pending_settings && self.refusals.is_empty() {
-            let mark = look.paint(Tone::Warn, "‼");
+            let mark = style.symbol(Tone::Warn);
             let name = clean(&self.cluster);
             let end = format!(
                 "\n{mark} {name} differs from its file in the settings above, which apply does not roll out.\n"
             );
-            return [heading(self, look), remarks(&self.warnings, &[], look), end].concat();
+            return [
+                heading(self, style),
+                remarks(&self.warnings, &[], style),
+                end,
+            ]
+            .concat();
         }
         Outline {
-            heading: heading(self, look),
+            heading: heading(self, style),
             stages: &self.stages,
             effects,
             warnings: &self.warnings,
             refusals: &self.refusals,
             nothing_to_do: self.nothing_to_do,
-            besides: format!(", {changes}"),
+            suffix: format!(", {changes}"),
         }
-        .text(look)
+        .text(style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -41,46 +43,46 @@ impl Show for PlanResponse {
     }
 }
 
-/// What all plans have: an order of steps, what comes of it, what speaks against it, and how much it is.
+/// The parts of every plan: steps, effects, warnings, refusals and a summary line.
 #[derive(Default)]
 pub(super) struct Outline<'a> {
     pub heading: String,
     pub stages: &'a [PlanStage],
-    /// Sections, each with a blank line in front.
+    /// Sections, each preceded by a blank line.
     pub effects: String,
     pub warnings: &'a [String],
     pub refusals: &'a [Problem],
     pub nothing_to_do: bool,
-    /// Said behind the number of steps.
-    pub besides: String,
+    /// Appended to the number of steps.
+    pub suffix: String,
 }
 
 impl Outline<'_> {
-    pub fn text(self, look: &Look) -> String {
-        let stages = stages(self.stages, look);
-        let remarks = remarks(self.warnings, self.refusals, look);
-        let end = self.end(look);
+    pub fn text(self, style: &Style) -> String {
+        let stages = stages(self.stages, style);
+        let remarks = remarks(self.warnings, self.refusals, style);
+        let end = self.end(style);
         [self.heading, stages, self.effects, remarks, end].concat()
     }
 
-    fn end(&self, look: &Look) -> String {
+    fn end(&self, style: &Style) -> String {
         let steps: usize = self.stages.iter().map(|stage| stage.steps.len()).sum();
         if !self.refusals.is_empty() {
-            let refused = count(self.refusals.len(), "reason", "reasons");
-            format!("\nThis cannot be done, for {refused} (×).\n")
+            let refused = count(self.refusals.len(), "error", "errors");
+            format!("\nCannot proceed: {refused}.\n")
         } else if self.nothing_to_do {
-            format!("{} Nothing to do.\n", look.paint(Tone::Good, "✓"))
-        } else if steps == 0 && self.besides.is_empty() {
+            format!("{} Nothing to do.\n", style.symbol(Tone::Good))
+        } else if steps == 0 && self.suffix.is_empty() {
             String::new()
         } else {
             let stages = count(self.stages.len(), "stage", "stages");
             let steps = count(steps, "step", "steps");
-            format!("\n{steps} in {stages}{}.\n", self.besides)
+            format!("\n{steps} in {stages}{}.\n", self.suffix)
         }
     }
 }
 
-/// Those with something to do, in the order of their first step.
+/// The nodes that have steps, in the order of their first step.
 pub(super) fn nodes(stages: &[PlanStage]) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for step in stages.iter().flat_map(|stage| &stage.steps) {
@@ -91,22 +93,22 @@ pub(super) fn nodes(stages: &[PlanStage]) -> Vec<String> {
     names
 }
 
-fn heading(plan: &PlanResponse, look: &Look) -> String {
+fn heading(plan: &PlanResponse, style: &Style) -> String {
     if plan.cluster.is_empty() {
         return String::new();
     }
-    let name = look.paint(Tone::Strong, clean(&plan.cluster));
+    let name = style.paint(Tone::Strong, clean(&plan.cluster));
     match plan.revision {
-        0 => format!("Plan for {name}, a new cluster\n"),
-        revision => format!("Plan for {name}, now at revision {revision}\n"),
+        0 => format!("Plan for {name} (new cluster)\n"),
+        revision => format!("Plan for {name} (revision {revision})\n"),
     }
 }
 
-fn stages(stages: &[PlanStage], look: &Look) -> String {
+fn stages(stages: &[PlanStage], style: &Style) -> String {
     if stages.is_empty() {
         return String::new();
     }
-    let lines: Vec<Vec<Line>> = stages.iter().map(|stage| lines(stage, look)).collect();
+    let lines: Vec<Vec<Line>> = stages.iter().map(|stage| lines(stage, style)).collect();
     let width = |of: fn(&Line) -> &str| {
         let cells = lines.iter().flatten().map(|line| of(line).chars().count());
         cells.max().unwrap_or_default()
@@ -121,14 +123,14 @@ fn stages(stages: &[PlanStage], look: &Look) -> String {
             } else {
                 String::new()
             };
-            let beside = if line.beside { "│" } else { " " };
+            let parallel = if line.parallel { "│" } else { " " };
             let change = if line.change { "!" } else { " " };
             let text = format!(
-                "  {number:>numbers$} {beside}{} {:nodes$}  {:actions$}  {}",
-                look.paint(Tone::Warn, change),
+                "  {number:>numbers$} {parallel}{} {:nodes$}  {:actions$}  {}",
+                style.paint(Tone::Warn, change),
                 line.nodes,
                 line.action,
-                look.paint(Tone::Dim, &line.detail),
+                style.paint(Tone::Dim, &line.detail),
             );
             out.push_str(text.trim_end());
             out.push('\n');
@@ -136,7 +138,7 @@ fn stages(stages: &[PlanStage], look: &Look) -> String {
     }
     let marks = legend(&lines);
     if !marks.is_empty() {
-        out.push_str(&look.paint(Tone::Dim, format!("  {marks}")));
+        out.push_str(&style.paint(Tone::Dim, format!("  {marks}")));
         out.push('\n');
     }
     out
@@ -146,86 +148,53 @@ struct Line {
     nodes: String,
     action: String,
     detail: String,
-    beside: bool,
+    parallel: bool,
     change: bool,
 }
 
 fn legend(lines: &[Vec<Line>]) -> String {
     let any = |test: fn(&Line) -> bool| lines.iter().flatten().any(test);
     let mut marks = Vec::new();
-    if any(|line| line.beside) {
-        marks.push("│ side by side");
+    if any(|line| line.parallel) {
+        marks.push("│ in parallel");
     }
     if any(|line| line.change) {
-        marks.push("! changes the membership, one at a time");
+        marks.push("! etcd membership change, one at a time");
     }
     marks.join("   ")
 }
 
-fn lines(stage: &PlanStage, look: &Look) -> Vec<Line> {
-    let beside = stage.steps.len() > 1;
-    groups(&stage.steps, look.wide)
-        .into_iter()
-        .filter_map(|group| {
-            let first = group.first()?;
-            Some(Line {
-                nodes: node_names(&group),
-                action: clean(&first.action).into_owned(),
-                detail: clean(&first.detail).into_owned(),
-                beside,
-                change: first.membership_change,
-            })
-        })
-        .collect()
-}
-
-/// Steps that share a line: many nodes with the same to do.
-fn groups(steps: &[PlanStep], wide: bool) -> Vec<Vec<&PlanStep>> {
-    let same = |a: &PlanStep, b: &PlanStep| {
-        (&a.action, &a.detail, a.membership_change) == (&b.action, &b.detail, b.membership_change)
+fn lines(stage: &PlanStage, style: &Style) -> Vec<Line> {
+    let steps = &stage.steps;
+    let groups = collapse(
+        steps,
+        |it| (&it.action, &it.detail, it.membership_change),
+        style,
+    );
+    let line = |group: Vec<&PlanStep>| {
+        let nodes: Vec<&str> = group.iter().map(|step| step.node.as_str()).collect();
+        Line {
+            nodes: short_list(&nodes),
+            action: clean(&group[0].action).into_owned(),
+            detail: clean(&group[0].detail).into_owned(),
+            parallel: steps.len() > 1,
+            change: group[0].membership_change,
+        }
     };
-    let mut groups: Vec<Vec<&PlanStep>> = Vec::new();
-    for step in steps {
-        match groups
-            .iter_mut()
-            .find(|group| group.first().is_some_and(|first| same(first, step)))
-        {
-            Some(group) => group.push(step),
-            None => groups.push(vec![step]),
-        }
-    }
-    if wide || groups.iter().all(|group| group.len() <= NODES_A_LINE) {
-        return steps.iter().map(|step| vec![step]).collect();
-    }
-    groups
+    groups.into_iter().map(line).collect()
 }
 
-fn node_names(group: &[&PlanStep]) -> String {
-    let names: Vec<_> = group.iter().map(|step| step.node.as_str()).collect();
-    short_list(&names)
-}
-
-/// Many names by the first, the last and their number.
-pub(super) fn short_list(names: &[&str]) -> String {
-    match names {
-        [first, _, .., last] if names.len() > NODES_A_LINE => {
-            format!("{} … {} ({})", clean(first), clean(last), names.len())
-        }
-        _ => clean(&names.join(", ")).into_owned(),
-    }
-}
-
-/// As a section of its own.
-pub(super) fn quorum(effects: &[QuorumEffect], look: &Look) -> String {
+/// The Quorum section.
+pub(super) fn quorum(effects: &[QuorumEffect], style: &Style) -> String {
     const COLUMNS: &[Column] = &[
         Column::new("CHANGE"),
         Column::new("VOTERS"),
         Column::new("QUORUM"),
         Column::new("TOLERATES"),
     ];
-    let mut grid = Grid::new(COLUMNS);
+    let mut table = Table::new(COLUMNS);
     for effect in effects {
-        grid.row([
+        table.row([
             (&effect.change).into(),
             effect.voters.to_string().into(),
             effect.quorum.to_string().into(),
@@ -233,63 +202,49 @@ pub(super) fn quorum(effects: &[QuorumEffect], look: &Look) -> String {
         ]);
     }
     let mut out = String::new();
-    section(&mut out, "Quorum", &grid.render(look), look);
+    section(&mut out, "", "Quorum", "", &table.render(style), style);
     out
 }
 
 pub fn failures(tolerance: u32) -> String {
-    match tolerance {
-        0 => "no failure".to_owned(),
-        1 => "1 failure".to_owned(),
-        more => format!("{more} failures"),
-    }
+    count(tolerance as usize, "failure", "failures")
 }
 
-fn zones(zones: &[ZoneEffect], look: &Look) -> String {
+fn zones(zones: &[ZoneEffect], style: &Style) -> String {
     const COLUMNS: &[Column] = &[
         Column::new("ZONE"),
         Column::new("VOTERS LOST"),
         Column::new("VOTERS LEFT"),
         Column::new("QUORUM KEPT"),
     ];
-    let mut grid = Grid::new(COLUMNS);
+    let mut table = Table::new(COLUMNS);
     for zone in zones {
-        grid.row([
+        table.row([
             (&zone.zone).into(),
             zone.voters_lost.to_string().into(),
             zone.voters_left.to_string().into(),
-            Item::state(if zone.quorum_kept { "yes" } else { "no" }),
+            Cell::state(if zone.quorum_kept { "yes" } else { "no" }),
         ]);
     }
-    grid.render(look)
+    table.render(style)
 }
 
-fn section(out: &mut String, title: &str, body: &str, look: &Look) {
-    if body.is_empty() {
-        return;
-    }
-    out.push_str(&format!("\n{}\n", look.paint(Tone::Strong, title)));
-    for line in body.lines() {
-        out.push_str(&format!("  {line}\n"));
-    }
-}
-
-/// What is doubtful about a plan, and what forbids it.
-fn remarks(warnings: &[String], refusals: &[Problem], look: &Look) -> String {
+/// The warnings and refusals of a plan.
+fn remarks(warnings: &[String], refusals: &[Problem], style: &Style) -> String {
     let mut out = String::new();
     if !warnings.is_empty() {
         out.push('\n');
     }
     for warning in warnings {
-        let mark = look.paint(Tone::Warn, "‼");
+        let mark = style.symbol(Tone::Warn);
         out.push_str(&format!("{mark} {}\n", clean(warning)));
     }
     if !refusals.is_empty() {
         out.push('\n');
     }
     for refusal in refusals {
-        let mark = look.paint(Tone::Bad, "×");
-        out.push_str(&format!("{mark} {}", problem_lines(refusal, "    ", look)));
+        let mark = style.symbol(Tone::Bad);
+        out.push_str(&format!("{mark} {}", problem_lines(refusal, "    ", style)));
     }
     out
 }
@@ -297,13 +252,13 @@ fn remarks(warnings: &[String], refusals: &[Problem], look: &Look) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::render::operations::ending;
-    use crate::cli::render::tests::LOOK;
-    use crate::cli::samples;
+    use crate::cli::fixtures;
+    use crate::cli::render::operations::result_line;
+    use crate::cli::render::tests::STYLE;
     use quorate_proto::v1::{OperationInfo, PendingSettings};
 
     #[test]
-    fn pending_settings_replace_every_claim_that_all_is_done() {
+    fn pending_settings_are_not_reported_as_success() {
         let pending = PendingSettings {
             message: "not in effect on cp1: install.apt".into(),
             ..PendingSettings::default()
@@ -311,13 +266,13 @@ mod tests {
         let plan = PlanResponse {
             warnings: vec![pending.message.clone()],
             only_pending_settings: true,
-            ..samples::plan()
+            ..fixtures::plan()
         };
         let operation = OperationInfo {
             pending_settings: vec![pending.clone()],
-            ..samples::operation("done")
+            ..fixtures::operation("done")
         };
-        for text in [plan.table(&LOOK), ending(&operation, &LOOK)] {
+        for text in [plan.table(&STYLE), result_line(&operation, &STYLE)] {
             assert!(text.contains(&pending.message), "{text}");
             assert!(text.contains("differs from its file"), "{text}");
             assert!(!text.contains('✓'), "{text}");

@@ -1,15 +1,15 @@
-//! What `quorate recover` would do.
+//! The plan of `quorate recover`.
 
 use super::Show;
 use super::plan::Outline;
 use crate::cli::text::units::rfc3339;
-use crate::cli::text::{Look, Tone, clean};
+use crate::cli::text::{Style, Tone, clean};
 use quorate_proto::v1::PlanRecoveryResponse;
 
 impl Show for PlanRecoveryResponse {
-    fn table(&self, look: &Look) -> String {
-        let cluster = look.paint(Tone::Strong, clean(&self.cluster));
-        let mut heading = format!("Recovery of {cluster}, now at revision {}\n", self.revision);
+    fn table(&self, style: &Style) -> String {
+        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
+        let mut heading = format!("Plan to recover {cluster} (revision {})\n", self.revision);
         let mut line = |what: &str, names: &[String]| {
             if !names.is_empty() {
                 heading.push_str(&format!("  {what}: {}\n", clean(&names.join(", "))));
@@ -17,7 +17,7 @@ impl Show for PlanRecoveryResponse {
         };
         if let Some(info) = &self.snapshot {
             let of = format!(
-                "{} of {}, revision {}",
+                "{} from {}, revision {}",
                 info.id,
                 rfc3339(info.taken_unix_ms),
                 info.revision
@@ -26,27 +26,24 @@ impl Show for PlanRecoveryResponse {
                 0 => of,
                 last => format!("{of} (last known: {last})"),
             };
-            line("back to snapshot", &[last]);
+            line("restore snapshot", &[last]);
         }
         let source = match (self.applied_index, &self.snapshot) {
             (0, _) | (_, Some(_)) => self.source.clone(),
             (applied, None) => format!("{} (index {applied})", self.source),
         };
-        let source = if self.source.is_empty() {
-            Vec::new()
-        } else {
-            vec![source]
-        };
-        line("becomes the only member", &source);
-        line("reset, then join again", &self.rejoin);
-        line("taken out of the cluster", &self.lost);
+        if !self.source.is_empty() {
+            line("recover from", &[source]);
+        }
+        line("reset and rejoin", &self.rejoin);
+        line("remove", &self.lost);
         Outline {
             heading,
             warnings: &self.warnings,
             refusals: &self.refusals,
             ..Outline::default()
         }
-        .text(look)
+        .text(style)
     }
 
     fn names(&self) -> Vec<String> {

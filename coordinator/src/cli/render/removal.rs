@@ -1,28 +1,28 @@
-//! What `quorate node remove` and `quorate node replace` would do: stages as those of a plan, and what they do to the quorum.
+//! The plans of `quorate node remove`, `node replace` and `member remove`.
 
 use super::Show;
 use super::plan::{Outline, nodes, quorum};
-use crate::cli::text::{Look, Tone, clean};
+use crate::cli::text::{Style, Tone, clean};
 use quorate_proto::v1::PlanRemovalResponse;
 
 impl Show for PlanRemovalResponse {
-    fn table(&self, look: &Look) -> String {
-        let has_left = !self.successor.is_empty() && !self.names().contains(&self.node);
-        // A member that is no node's has no certificate of ours.
-        let besides = match self.member {
-            0 if !has_left => "; then its certificate is taken back",
+    fn table(&self, style: &Style) -> String {
+        let already_removed = !self.successor.is_empty() && !self.names().contains(&self.node);
+        // An orphaned etcd member has no agent certificate.
+        let suffix = match self.member {
+            0 if !already_removed => "; the node's certificate is then revoked",
             _ => "",
         };
         Outline {
-            heading: heading(self, look),
+            heading: heading(self, style),
             stages: &self.stages,
-            effects: quorum(&self.quorum, look),
+            effects: quorum(&self.quorum, style),
             warnings: &self.warnings,
             refusals: &self.refusals,
-            besides: besides.to_owned(),
+            suffix: suffix.to_owned(),
             ..Outline::default()
         }
-        .text(look)
+        .text(style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -30,17 +30,19 @@ impl Show for PlanRemovalResponse {
     }
 }
 
-/// Nothing for a node that no cluster has: the refusal says so.
-fn heading(plan: &PlanRemovalResponse, look: &Look) -> String {
+/// Empty for a node that is in no cluster, which the refusal explains.
+fn heading(plan: &PlanRemovalResponse, style: &Style) -> String {
     if plan.cluster.is_empty() {
         return String::new();
     }
-    let node = look.paint(Tone::Strong, clean(&plan.node));
+    let node = style.paint(Tone::Strong, clean(&plan.node));
     let what = match plan.successor.as_str() {
-        "" => format!("Removal of {node}"),
-        same if same == plan.node => format!("Replacement of {node} by a machine of the same name"),
-        new => format!("Replacement of {node} by {}", clean(new)),
+        "" => format!("Plan to remove {node}"),
+        same if same == plan.node => {
+            format!("Plan to replace {node} with a machine of the same name")
+        }
+        new => format!("Plan to replace {node} with {}", clean(new)),
     };
     let (cluster, revision) = (clean(&plan.cluster), plan.revision);
-    format!("{what}, in {cluster}, now at revision {revision}\n")
+    format!("{what} in {cluster} (revision {revision})\n")
 }

@@ -1,22 +1,22 @@
-//! What `quorate endpoint rotate` would do: stages as those of a plan.
+//! The plan of `quorate endpoint rotate`.
 
 use super::Show;
 use super::plan::{Outline, nodes};
-use crate::cli::text::{Look, Tone, clean};
+use crate::cli::text::{Style, Tone, clean};
 use crate::spec::address::host_port;
 use quorate_proto::v1::{Endpoint, PlanRotationResponse};
 
 impl Show for PlanRotationResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         Outline {
-            heading: heading(self, look),
+            heading: heading(self, style),
             stages: &self.stages,
             warnings: &self.warnings,
             refusals: &self.refusals,
             nothing_to_do: self.nothing_to_do,
             ..Outline::default()
         }
-        .text(look)
+        .text(style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -24,14 +24,14 @@ impl Show for PlanRotationResponse {
     }
 }
 
-/// Nothing for a cluster that is not known: the refusal says so.
-fn heading(plan: &PlanRotationResponse, look: &Look) -> String {
+/// Empty for an unknown cluster, which the refusal explains.
+fn heading(plan: &PlanRotationResponse, style: &Style) -> String {
     if plan.cluster.is_empty() {
         return String::new();
     }
     format!(
-        "Rotation of the endpoint of {}, now at revision {}\n  {}\n",
-        look.paint(Tone::Strong, clean(&plan.cluster)),
+        "Plan to rotate the endpoint of {} (revision {})\n  {}\n",
+        style.paint(Tone::Strong, clean(&plan.cluster)),
         plan.revision,
         from_to(plan.from.as_ref(), plan.to.as_ref()),
     )

@@ -1,19 +1,18 @@
 //! `quorate operation show`.
 
-use super::operations::took;
+use super::operations::duration_of;
 use super::{Show, count};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::units::{duration, rfc3339};
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean};
+use crate::cli::text::units::{elapsed, rfc3339};
+use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{OperationStep, ShowOperationResponse};
-use std::time::Duration;
 
 const COLUMNS: &[Column] = &[
     Column::new("STARTED"),
-    Column::new("TOOK"),
+    Column::new("DURATION"),
     Column::new("NODE"),
     Column::new("OUTCOME"),
-    Column::new("TRY"),
+    Column::new("ATTEMPT"),
     Column::text("STEP"),
     Column::wide("ACTION"),
     Column::wide("RAN ON"),
@@ -21,29 +20,29 @@ const COLUMNS: &[Column] = &[
 ];
 
 impl Show for ShowOperationResponse {
-    fn table(&self, look: &Look) -> String {
+    fn table(&self, style: &Style) -> String {
         let operation = self.operation.clone().unwrap_or_default();
-        let state = look.paint(Tone::of_state(&operation.state), clean(&operation.state));
+        let state = style.paint(Tone::of_state(&operation.state), clean(&operation.state));
         let mut out = format!(
-            "Operation {}: {} of {}\n  state:   {state}\n  started: {} by {}\n  took:    {}\n",
+            "Operation {}: {} of {}\n  State:     {state}\n  Started:   {} by {}\n  Duration:  {}\n",
             clean(&operation.id),
             clean(&operation.kind),
             clean(&operation.cluster),
             rfc3339(operation.started_unix_ms),
             clean(&operation.ordered_by),
-            took(&operation, look.now_ms),
+            duration_of(&operation, style.now_ms),
         );
         if let Some(problem) = &operation.problem {
-            out.push_str("  problem: ");
-            out.push_str(&problem_lines(problem, "    ", look));
+            out.push_str("  Problem:   ");
+            out.push_str(&problem_lines(problem, "    ", style));
         }
         out.push('\n');
-        out.push_str(&steps(&self.steps, look));
+        out.push_str(&steps(&self.steps, style));
         if self.omitted_steps > 0 {
             let omitted = count(self.omitted_steps as usize, "step is", "steps are");
             out.push_str(&format!("{omitted} not shown.\n"));
         }
-        out + &failures(&self.steps, look)
+        out + &failures(&self.steps, style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -51,27 +50,27 @@ impl Show for ShowOperationResponse {
     }
 }
 
-fn steps(steps: &[OperationStep], look: &Look) -> String {
+fn steps(steps: &[OperationStep], style: &Style) -> String {
     if steps.is_empty() {
         return "No steps are recorded.\n".to_owned();
     }
-    let mut grid = Grid::new(COLUMNS);
+    let mut table = Table::new(COLUMNS);
     for step in steps {
         let end = match step.finished_unix_ms {
-            0 => look.now_ms,
+            0 => style.now_ms,
             end => end,
         };
-        let ms = u64::try_from(end.saturating_sub(step.started_unix_ms)).unwrap_or_default();
+
         // Earlier releases did not record times.
-        let (started, took) = match step.started_unix_ms {
+        let (started, duration) = match step.started_unix_ms {
             0 => (String::new(), String::new()),
-            start => (rfc3339(start), duration(Duration::from_millis(ms))),
+            start => (rfc3339(start), elapsed(start, end)),
         };
-        grid.row([
+        table.row([
             started.into(),
-            took.into(),
+            duration.into(),
             (&step.node).into(),
-            Item::state(&step.outcome),
+            Cell::state(&step.outcome),
             step.attempt.to_string().into(),
             (&step.description).into(),
             (&step.action).into(),
@@ -79,24 +78,27 @@ fn steps(steps: &[OperationStep], look: &Look) -> String {
             (&step.order).into(),
         ]);
     }
-    grid.render(look)
+    table.render(style)
 }
 
-fn failures(steps: &[OperationStep], look: &Look) -> String {
+fn failures(steps: &[OperationStep], style: &Style) -> String {
     let mut out = String::new();
     for step in steps {
         let Some(problem) = &step.problem else {
             continue;
         };
         if out.is_empty() {
-            out.push_str(&format!("\n{}\n", look.paint(Tone::Strong, "Failed tries")));
+            out.push_str(&format!(
+                "\n{}\n",
+                style.paint(Tone::Strong, "Failed attempts")
+            ));
         }
         out.push_str(&format!(
-            "  {}: {}, try {}\n    {}",
+            "  {}: {}, attempt {}\n    {}",
             clean(&step.node),
             clean(&step.description),
             step.attempt,
-            problem_lines(problem, "      ", look)
+            problem_lines(problem, "      ", style)
         ));
     }
     out

@@ -1,33 +1,25 @@
 //! `quorate drill`.
 
 use super::harness::Harness;
-use crate::cli::samples;
-use quorate_proto::v1::{Measured, OperationEvent, OperationInfo, Problem};
-use serde_json::Value;
+use crate::cli::fixtures;
+use quorate_proto::v1::{Measured, OperationInfo};
 
-/// The drill ends so.
-fn ends(harness: &Harness, state: &str, measured: Measured) {
+fn finishes(cli: &Harness, state: &str, measured: Measured) {
     let operation = OperationInfo {
         kind: "drill".into(),
         measured: Some(measured),
-        ..samples::operation(state)
+        ..fixtures::operation(state)
     };
-    let event = OperationEvent {
-        operation: Some(operation.clone()),
-        ..OperationEvent::default()
-    };
-    let mut watches = harness.fake.watches.lock().unwrap();
-    watches.push_back(vec![Ok(event)]);
-    *harness.fake.drilled.lock().unwrap() = Some(operation);
+    cli.watch([operation.clone()]);
+    cli.state().operations.operations = vec![operation];
 }
 
 #[tokio::test]
-async fn shows_asks_and_tells_what_clients_noticed() {
-    let harness = Harness::new().await;
+async fn confirms_and_reports_the_impact() {
+    let cli = Harness::new().await;
     let line = "drill control-plane --cluster prod --for 20s";
-    let ran = harness.run_with_input(line, "n\n").await;
-    assert_eq!(ran.code, 1, "{}", ran.err);
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
+    cli.input(1, line, "n\n").await;
+    cli.assert_calls(&[]);
     let measured = Measured {
         writes: 512,
         failed: 3,
@@ -36,57 +28,38 @@ async fn shows_asks_and_tells_what_clients_noticed() {
         detail: "connection reset".into(),
         ..Measured::default()
     };
-    ends(&harness, "done", measured);
-    let ran = harness.run_with_input(line, "y\n").await;
-    assert_eq!(ran.code, 0, "{}", ran.err);
-    let begun = "drill cp1 of prod for 20 s";
-    assert_eq!(harness.fake.calls()[0], begun, "the one that was shown");
-    for part in [
-        "Drill on the control plane of cp1",
-        "Begin the drill on cp1?",
-    ] {
-        assert!(ran.err.contains(part), "{part}: {}", ran.err);
-    }
-    for part in [
-        "1.4 s",
-        "20.3 s",
-        "512",
-        "3, the last one: connection reset",
-        "none",
-    ] {
-        assert!(ran.out.contains(part), "{part}: {}", ran.out);
-    }
+    finishes(&cli, "done", measured);
+    let output = cli.input(0, line, "y\n").await;
+    // The request names the node that the plan chose.
+    cli.assert_calls(&["drill cp1 of prod for 20 s", "watch 01k9"]);
+    output.err_has("Drill on the control plane of cp1");
+    output.err_has("Start the drill on cp1?");
+    output.out_has("1.4 s").out_has("20.3 s").out_has("512");
+    output
+        .out_has("3, last error: connection reset")
+        .out_has("none");
 }
 
 #[tokio::test]
-async fn a_script_gets_the_numbers_also_of_a_failure() {
-    let harness = Harness::new().await;
+async fn failed_drill_still_prints_its_measurements() {
+    let cli = Harness::new().await;
     let measured = Measured {
         writes: 10,
         lost: 2,
         ..Measured::default()
     };
-    ends(&harness, "failed", measured);
+    finishes(&cli, "failed", measured);
     let line = "drill load-balancer lb1 --cluster prod --accept-downtime --yes -o json";
-    let ran = harness.run(line).await;
-    assert_eq!(ran.code, 1, "{}", ran.err);
-    let shown: Value = serde_json::from_str(&ran.out).unwrap();
-    assert_eq!(shown["lost"], 2, "{shown}");
-    let begun = "drill lb1 of prod for 30 s, with downtime";
-    assert_eq!(harness.fake.calls()[0], begun);
+    assert_eq!(cli.run(1, line).await.json()["lost"], 2);
+    cli.assert_calls(&["drill lb1 of prod for 30 s, with downtime", "watch 01k9"]);
 }
 
 #[tokio::test]
-async fn a_refusal_ends_it() {
-    let harness = Harness::new().await;
-    for (code, exit) in [("refused-downtime", 5), ("refused-quorum-loss", 7)] {
-        *harness.fake.recovery_refusals.lock().unwrap() = vec![Problem::new(code, "no")];
-        for rest in ["--yes", "--dry-run -o json"] {
-            let line = format!("drill node cp1 --cluster prod {rest}");
-            let ran = harness.run(&line).await;
-            assert_eq!(ran.code, exit, "{line}: {}", ran.err);
-            assert!(rest == "--yes" || ran.out.contains("\"part\": \"node\""));
-        }
+async fn refusal_starts_nothing() {
+    let cli = Harness::new().await;
+    for (refusal, code) in [("refused-downtime", 5), ("refused-quorum-loss", 7)] {
+        cli.assert_refused(code, "drill node cp1", refusal).await;
     }
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
+    let plan = cli.document(7, "drill node cp1 --dry-run").await;
+    assert_eq!(plan["part"], "node");
 }

@@ -1,57 +1,29 @@
 //! `quorate endpoint`.
 
 use super::harness::Harness;
-use crate::cli::samples;
-use quorate_proto::v1::{ClusterStatus, OperationEvent, OperationInfo, Problem};
-use serde_json::Value;
-
-/// The next watch ends at once, in this state.
-fn ends(harness: &Harness, state: &str, problem: Option<Problem>) {
-    let operation = OperationInfo {
-        kind: "rotate-endpoint".into(),
-        problem,
-        ..samples::operation(state)
-    };
-    let event = OperationEvent {
-        operation: Some(operation),
-        ..OperationEvent::default()
-    };
-    let mut watches = harness.fake.watches.lock().unwrap();
-    watches.push_back(vec![Ok(event)]);
-}
+use crate::cli::fixtures;
+use quorate_proto::v1::{ClusterStatus, Problem, ShowEndpointResponse};
 
 #[tokio::test]
 async fn rotates_and_watches() {
-    let harness = Harness::new().await;
-    ends(&harness, "done", None);
-    let ran = harness
-        .run_with_input(
-            "endpoint rotate --cluster prod 10.0.0.20 --external --soak 5m",
-            "y\n",
-        )
-        .await;
-    assert_eq!((ran.code, ran.out.as_str()), (0, ""), "{}", ran.err);
-    for part in [
-        "10.0.0.10:6443 → 10.0.0.20:6443",
-        "Rotate the endpoint? [y/N]",
-        "✓ prod: rotate-endpoint is done, after 46s",
-        "the cluster file           endpoint: 10.0.0.20:6443",
-    ] {
-        assert!(ran.err.contains(part), "{part}: {}", ran.err);
-    }
-    assert_eq!(
-        harness.fake.calls(),
-        [
-            "rotate prod to 10.0.0.20:0 external soak 300 at 3",
-            "watch 01k9"
-        ]
-    );
+    let cli = Harness::new().await;
+    cli.completes("rotate-endpoint");
+    let line = "endpoint rotate --cluster prod 10.0.0.20 --external --soak 5m";
+    let output = cli.input(0, line, "y\n").await;
+    assert_eq!(output.out, "");
+    output
+        .err_has("10.0.0.10:6443 → 10.0.0.20:6443")
+        .err_has("Rotate the endpoint? [y/N]")
+        .err_has("✓ prod: rotate-endpoint completed in 46s")
+        .err_has("the cluster file:    endpoint: 10.0.0.20:6443");
+    let call = "rotate prod to 10.0.0.20:0 external soak 300 at 3";
+    cli.assert_calls(&[call, "watch 01k9"]);
 }
 
 #[tokio::test]
-async fn nobody_is_asked_in_vain() {
-    let harness = Harness::new().await;
-    for (line, input, want) in [
+async fn changes_need_confirmation() {
+    let cli = Harness::new().await;
+    for (line, input, code) in [
         ("endpoint rotate 10.0.0.20", "", 2),
         ("endpoint rotate 10.0.0.20", "n\n", 1),
         ("endpoint rollback", "no\n", 1),
@@ -60,173 +32,120 @@ async fn nobody_is_asked_in_vain() {
         ("certificates renew", "", 2),
         ("certificates set-names --add api.example", "n\n", 1),
     ] {
-        let ran = harness.run_with_input(line, input).await;
-        assert_eq!(ran.code, want, "{line}: {}", ran.err);
+        cli.input(code, line, input).await;
     }
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
+    cli.assert_calls(&[]);
 }
 
 #[tokio::test]
-async fn refusals_have_their_exit_code() {
-    let harness = Harness::new().await;
-    harness.fake.rotation.lock().unwrap().refusals =
-        vec![Problem::new("refused-unreachable", "nothing answers there")];
-    for line in [
-        "endpoint rotate 10.0.0.20 --yes",
-        "endpoint rotate 10.0.0.20 --dry-run",
-    ] {
-        let ran = harness.run(line).await;
-        assert_eq!(ran.code, 5, "{line}");
-        let shown = format!("{}{}", ran.out, ran.err);
-        assert!(shown.contains("× nothing answers there"), "{shown}");
+async fn refusals_exit_with_5() {
+    let cli = Harness::new().await;
+    let line = "endpoint rotate 10.0.0.20";
+    cli.assert_refused(5, line, "refused-unreachable").await;
+    cli.state().error = Some(Problem::new("refused-no-rotation", "no rotation"));
+    cli.run(5, "endpoint rollback --yes").await;
+    cli.state().error = None;
+    for (problem, code) in [(Some(Problem::new("refused-quorum", "no")), 5), (None, 1)] {
+        let mut failed = fixtures::operation("failed");
+        failed.problem = problem;
+        cli.watch([failed]);
+        cli.run(code, "endpoint repair --yes").await;
     }
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
-    *harness.fake.refuses.lock().unwrap() = Some(Problem::new(
-        "refused-no-rotation",
-        "no rotation is under way",
-    ));
-    assert_eq!(harness.run("endpoint rollback --yes").await.code, 5);
-    *harness.fake.refuses.lock().unwrap() = None;
-    ends(
-        &harness,
-        "failed",
-        Some(Problem::new("refused-quorum", "a member was lost")),
-    );
-    assert_eq!(harness.run("endpoint repair --yes").await.code, 5);
-    ends(&harness, "failed", None);
-    assert_eq!(harness.run("endpoint repair --yes").await.code, 1);
 }
 
 #[tokio::test]
-async fn a_dry_run_changes_nothing() {
-    let harness = Harness::new().await;
-    let ran = harness
-        .run("endpoint rotate [fd00::2]:6443 --dry-run -o json")
-        .await;
-    assert_eq!(ran.code, 0, "{}", ran.err);
-    let json: Value = serde_json::from_str(&ran.out).unwrap();
+async fn dry_run_and_empty_plan_change_nothing() {
+    let cli = Harness::new().await;
+    let line = "endpoint rotate [fd00::2]:6443 --dry-run";
+    let json = cli.document(0, line).await;
     assert_eq!(json["to"]["host"], "10.0.0.20");
     assert_eq!(json["stages"][2]["steps"][2]["node"], "w1");
-    harness.fake.rotation.lock().unwrap().nothing_to_do = true;
-    let ran = harness.run("endpoint rotate 10.0.0.20 --yes").await;
-    assert_eq!(ran.code, 0);
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
+    cli.state().rotation.nothing_to_do = true;
+    cli.run(0, "endpoint rotate 10.0.0.20 --yes").await;
+    cli.assert_calls(&[]);
 }
 
 #[tokio::test]
 async fn rolls_back_drops_and_repairs() {
-    let harness = Harness::new().await;
-    for (line, says, call) in [
+    let cli = Harness::new().await;
+    for (line, text, call) in [
+        ("rollback", "rolls back to 10.0.0.10:6443", "roll-back prod"),
         (
-            "endpoint rollback --yes --no-wait",
-            "goes back to 10.0.0.10:6443",
-            "roll-back prod",
-        ),
-        (
-            "endpoint drop --yes --no-wait",
-            "It waits for (--without-absent does not): w2",
+            "drop",
+            "(skip with --without-absent): w2",
             "drop prod false",
         ),
         (
-            "endpoint drop --without-absent --yes --no-wait",
+            "drop --without-absent",
             "drops 10.0.0.10:6443",
             "drop prod true",
         ),
-        (
-            "endpoint repair --cluster prod --yes --no-wait",
-            "Nothing is known to be astray",
-            "repair prod",
-        ),
+        ("repair --cluster prod", "No known drift", "repair prod"),
     ] {
-        let ran = harness.run(line).await;
-        assert_eq!((ran.code, ran.out.as_str()), (0, "01k9\n"), "{}", ran.err);
-        assert!(ran.err.contains(says), "{}", ran.err);
-        assert_eq!(harness.fake.calls().pop().as_deref(), Some(call));
+        let line = format!("endpoint {line} --yes");
+        cli.start(&line, "").await.err_has(text);
+        cli.assert_calls(&[call]);
     }
-    *harness.fake.endpoint.lock().unwrap() = samples::astray();
-    let ran = harness.run("endpoint repair --yes --no-wait").await;
-    for part in ["kubelet.conf", "cp1 does not serve as 10.0.0.20"] {
-        assert!(ran.err.contains(part), "{}", ran.err);
-    }
+    cli.state().endpoint = fixtures::drifted_endpoint();
+    let output = cli.start("endpoint repair --yes", "").await;
+    output.err_has("kubelet.conf");
+    output.err_has("cp1 is missing the SANs 10.0.0.20");
 }
 
 #[tokio::test]
-async fn on_the_way_back_the_new_address_goes() {
-    let harness = Harness::new().await;
-    if let Some(rotation) = &mut harness.fake.endpoint.lock().unwrap().rotation {
+async fn drop_during_a_rollback_drops_the_new_address() {
+    let cli = Harness::new().await;
+    if let Some(rotation) = &mut cli.state().endpoint.rotation {
         std::mem::swap(&mut rotation.from, &mut rotation.to);
         rotation.rolling_back = true;
     }
-    for (line, says) in [
-        ("endpoint drop", "drops 10.0.0.20:6443"),
-        ("endpoint rollback", "goes back to 10.0.0.10:6443"),
-    ] {
-        let ran = harness.run(&format!("{line} --yes --no-wait")).await;
-        assert!(ran.err.contains(says), "{}", ran.err);
-    }
+    let output = cli.start("endpoint drop --yes", "").await;
+    output.err_has("drops 10.0.0.20:6443");
+    let output = cli.start("endpoint rollback --yes", "").await;
+    output.err_has("rolls back to 10.0.0.10:6443");
 }
 
 #[tokio::test]
-async fn what_is_astray_decides_the_exit_code() {
-    let harness = Harness::new().await;
-    let ran = harness.run("endpoint show").await;
-    assert_eq!(ran.code, 0, "{}", ran.out);
-    *harness.fake.endpoint.lock().unwrap() = samples::astray();
-    assert_eq!(harness.run("endpoint show prod").await.code, 3);
-    type Change = fn(&mut quorate_proto::v1::ShowEndpointResponse);
-    let changes: [Change; 4] = [
-        |answer| answer.carriers[1].state = "stray".into(),
-        |answer| answer.carriers[1].state = "unknown".into(),
-        |answer| answer.members[1].missing.push("api.example".into()),
-        |answer| answer.members[1].known = false,
+async fn drift_decides_the_exit_code() {
+    let cli = Harness::new().await;
+    cli.run(0, "endpoint show").await;
+    let changes: [fn(&mut ShowEndpointResponse); 5] = [
+        |it| *it = fixtures::drifted_endpoint(),
+        |it| it.carriers[1].state = "stray".into(),
+        |it| it.carriers[1].state = "unknown".into(),
+        |it| it.members[1].missing.push("api.example".into()),
+        |it| it.members[1].known = false,
     ];
     for change in changes {
-        let mut answer = samples::endpoint();
-        change(&mut answer);
-        *harness.fake.endpoint.lock().unwrap() = answer;
-        assert_eq!(harness.run("endpoint show --cluster prod").await.code, 3);
+        cli.state().endpoint = fixtures::endpoint();
+        change(&mut cli.state().endpoint);
+        cli.run(3, "endpoint show --cluster prod").await;
     }
 }
 
 #[tokio::test]
-async fn shows_in_every_form() {
-    let harness = Harness::new().await;
-    let names = harness.run("endpoint show -o name").await.out;
-    assert!(
-        names.starts_with(
-            "(cluster):kube-system/kubeadm-config\ncp1:/etc/kubernetes/kubelet.conf\n"
-        ),
-        "{names}"
-    );
-    let json: Value =
-        serde_json::from_str(&harness.run("endpoint show -o json").await.out).unwrap();
+async fn shows_in_every_format() {
+    let cli = Harness::new().await;
+    let names = cli.run(0, "endpoint show -o name").await;
+    names.out_has("(cluster):kube-system/kubeadm-config\ncp1:/etc/kubernetes/kubelet.conf\n");
+    let json = cli.document(0, "endpoint show").await;
     assert_eq!(json["rotation"]["soak_ends"], "2026-11-21T01:43:45Z");
-    let yaml: Value =
-        serde_saphyr::from_str(&harness.run("endpoint show -o yaml").await.out).unwrap();
-    assert_eq!(yaml, json);
-    let wide = harness.run("endpoint show -o wide").await.out;
-    assert!(wide.contains("10.0.0.10, 10.0.0.20, cp1"), "{wide}");
+    let wide = cli.run(0, "endpoint show -o wide").await;
+    wide.out_has("10.0.0.10, 10.0.0.20, cp1");
 }
 
 #[tokio::test]
-async fn the_cluster_may_be_left_out_only_where_there_is_one() {
-    let harness = Harness::new().await;
-    let other = ClusterStatus {
+async fn cluster_is_optional_only_if_there_is_exactly_one() {
+    let cli = Harness::new().await;
+    cli.state().status.clusters.push(ClusterStatus {
         name: "stage".into(),
         ..ClusterStatus::default()
-    };
-    harness.fake.status.lock().unwrap().clusters.push(other);
-    let ran = harness.run("endpoint show").await;
-    assert_eq!(ran.code, 2);
-    assert!(
-        ran.err.contains("they are prod and stage") && ran.err.contains("--cluster"),
-        "{}",
-        ran.err
-    );
-    assert_eq!(harness.run("endpoint show prod").await.code, 0);
-    harness.fake.status.lock().unwrap().clusters.clear();
-    let ran = harness.run("endpoint rotate 10.0.0.20 --yes").await;
-    assert_eq!(ran.code, 1);
-    assert!(ran.err.contains("there is no cluster yet"), "{}", ran.err);
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
+    });
+    let output = cli.run(2, "endpoint show").await;
+    output.err_has("found prod and stage").err_has("--cluster");
+    cli.run(0, "endpoint show prod").await;
+    cli.state().status.clusters.clear();
+    let output = cli.run(1, "endpoint rotate 10.0.0.20 --yes").await;
+    output.err_has("no clusters found");
+    cli.assert_calls(&[]);
 }

@@ -1,75 +1,43 @@
 //! `quorate recover`.
 
 use super::harness::Harness;
-use quorate_proto::v1::Problem;
-use serde_json::Value;
 
 #[tokio::test]
-async fn says_what_is_lost_and_takes_the_clusters_name_only() {
-    let harness = Harness::new().await;
-    let line = "recover --cluster prod --without cp3,cp4 --no-wait";
-    for (input, want) in [("", 2), ("y\n", 1), ("cp1\n", 1)] {
-        let ran = harness.run_with_input(line, input).await;
-        assert_eq!(ran.code, want, "{input:?}: {}", ran.err);
+async fn shows_the_loss_and_needs_the_typed_cluster_name() {
+    let cli = Harness::new().await;
+    let line = "recover --cluster prod --without cp3,cp4";
+    for (input, code) in [("", 2), ("y\n", 1), ("cp1\n", 1)] {
+        cli.input(code, line, input).await;
     }
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
-    let ran = harness.run_with_input(line, "prod\n").await;
-    assert_eq!((ran.code, ran.out.as_str()), (0, "01k9\n"), "{}", ran.err);
-    for part in [
-        "Recovery of prod, now at revision 3",
-        "becomes the only member: cp1 (index 4711)",
-        "reset, then join again: cp2",
-        "taken out of the cluster: cp3, cp4",
-        "‼ writes that cp1 has not applied are lost",
-        "Type prod to go on",
-    ] {
-        assert!(ran.err.contains(part), "{part}: {}", ran.err);
-    }
-    // The member that was shown, not whichever is best by then.
-    assert_eq!(
-        harness.fake.calls(),
-        ["recover prod from cp1 without cp3 cp4"]
-    );
+    cli.assert_calls(&[]);
+    let output = cli.start(line, "prod\n").await;
+    output
+        .err_has("Plan to recover prod (revision 3)")
+        .err_has("recover from: cp1 (index 4711)")
+        .err_has("reset and rejoin: cp2")
+        .err_has("remove: cp3, cp4")
+        .err_has("‼ writes that cp1 has not applied are lost")
+        .err_has("Type prod to confirm");
+    // The request names the member that the plan chose.
+    cli.assert_calls(&[r#"recover prod from cp1 without ["cp3", "cp4"] snapshot """#]);
 }
 
 #[tokio::test]
-async fn a_refusal_begins_nothing() {
-    let harness = Harness::new().await;
-    let problem = Problem::new("refused-away", "cp3 cannot be reached");
-    *harness.fake.recovery_refusals.lock().unwrap() = vec![problem];
-    for line in [
-        "recover --cluster prod --yes",
-        "recover --cluster prod --dry-run",
-    ] {
-        let ran = harness.run(line).await;
-        assert_eq!(ran.code, 5, "{line}");
-        let shown = format!("{}{}", ran.out, ran.err);
-        assert!(shown.contains("× cp3 cannot be reached"), "{shown}");
-    }
-    let ran = harness
-        .run("recover --cluster prod --dry-run -o json")
-        .await;
-    let json: Value = serde_json::from_str(&ran.out).expect("JSON");
-    assert_eq!(json["refusals"][0]["code"], "refused-away", "{json}");
-    assert_eq!(harness.fake.calls(), Vec::<String>::new());
+async fn refusal_starts_nothing() {
+    let cli = Harness::new().await;
+    let line = "recover --cluster prod";
+    cli.assert_refused(5, line, "refused-away").await;
 }
 
 #[tokio::test]
-async fn says_how_far_back_a_snapshot_is() {
-    let harness = Harness::new().await;
-    let line = "recover --cluster prod --snapshot 01S --without cp3 --no-wait";
-    let ran = harness.run_with_input(line, "prod\n").await;
-    assert_eq!(ran.code, 0, "{}", ran.err);
-    for part in [
-        "back to snapshot: 01S of 2023-11-14T22:13:20Z, revision 800 (last known: 900)",
-        "becomes the only member: cp1\n",
-        "You take prod back to 2023-11-14T22:13:20Z, and give up all that was written since.",
-        "Type prod to go on",
-    ] {
-        assert!(ran.err.contains(part), "{part}: {}", ran.err);
-    }
-    assert_eq!(
-        harness.fake.calls(),
-        ["recover prod from cp1 without cp3 snapshot 01S"]
-    );
+async fn shows_the_age_of_the_snapshot() {
+    let cli = Harness::new().await;
+    let line = "recover --cluster prod --snapshot 01S --without cp3";
+    let output = cli.start(line, "prod\n").await;
+    output
+        .err_has("restore snapshot: 01S from 2023-11-14T22:13:20Z, revision 800 (last known: 900)")
+        .err_has("recover from: cp1\n")
+        .err_has("restores prod to its state at 2023-11-14T22:13:20Z. All later writes are lost.")
+        .err_has("Type prod to confirm");
+    cli.assert_calls(&[r#"recover prod from cp1 without ["cp3"] snapshot "01S""#]);
 }

@@ -1,14 +1,15 @@
-//! Text from elsewhere is shown, never obeyed: a host name with an escape sequence must not move the cursor,
-//! and one with a right-to-left mark must not read as another name.
+//! Escapes untrusted text. A host name must not move the cursor with an escape sequence, or pass for another name with
+//! a right-to-left mark.
 
 use std::borrow::Cow;
+use std::path::Path;
 
-/// Characters that act on a terminal, or that change how their neighbours read.
-pub fn is_hostile(c: char) -> bool {
+/// Whether `c` controls a terminal, is invisible, or changes how adjacent characters are displayed.
+pub fn needs_escape(c: char) -> bool {
     c.is_control()
         || matches!(c,
-            '\u{ad}' | '\u{34f}' | '\u{180e}' // soft hyphen, joiner, separator: nothing to see
-            | '\u{61c}'               // Arabic letter mark, a direction mark too
+            '\u{ad}' | '\u{34f}' | '\u{180e}' // soft hyphen, joiner, vowel separator
+            | '\u{61c}'               // Arabic letter mark
             | '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}' // fillers
             | '\u{200b}'..='\u{200f}' // zero width, direction marks
             | '\u{2028}'..='\u{202e}' // separators, embeddings, overrides
@@ -18,14 +19,14 @@ pub fn is_hostile(c: char) -> bool {
             | '\u{e0000}'..='\u{e0fff}') // tags, selectors
 }
 
-/// One line without hostile characters; each is replaced by its escape.
+/// Replaces every such character, including line breaks, with its escape sequence.
 pub fn clean(text: &str) -> Cow<'_, str> {
-    if !text.contains(is_hostile) {
+    if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
     let mut out = String::with_capacity(text.len() + 8);
     for c in text.chars() {
-        if is_hostile(c) {
+        if needs_escape(c) {
             out.extend(c.escape_default());
         } else {
             out.push(c);
@@ -34,16 +35,15 @@ pub fn clean(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Several lines as one, for a row of a table or of a log.
-pub fn flat(text: &str) -> String {
+/// Joins and escapes lines, for a table cell or a log line.
+pub fn one_line(text: &str) -> String {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let lines: Vec<Cow<'_, str>> = lines.map(clean).collect();
     lines.join("; ")
 }
 
-/// Several lines: line ends stay, everything else is as in [`clean`].
-pub fn clean_lines(text: &str) -> Vec<Cow<'_, str>> {
-    text.lines().map(clean).collect()
+pub fn clean_path(path: &Path) -> String {
+    clean(&path.display().to_string()).into_owned()
 }
 
 #[cfg(test)]
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hostile_characters_become_visible() {
+    fn control_characters_become_visible() {
         for (text, want) in [
             ("plain – text ✓", "plain – text ✓"),
             ("a\x1b[2Jb", "a\\u{1b}[2Jb"),
@@ -68,16 +68,11 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_fits_one_line() {
+    fn joins_lines() {
         assert_eq!(
-            flat("it failed (n1)\n  cause: no\x07 disk\n\n  next:  get one\n"),
+            one_line("it failed (n1)\n  cause: no\x07 disk\n\n  next:  get one\n"),
             "it failed (n1); cause: no\\u{7} disk; next:  get one"
         );
-        assert_eq!(flat("plain"), "plain");
-    }
-
-    #[test]
-    fn lines_stay_lines() {
-        assert_eq!(clean_lines("one\ntwo\x07\r\n"), ["one", "two\\u{7}"]);
+        assert_eq!(one_line("plain"), "plain");
     }
 }

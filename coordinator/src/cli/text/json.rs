@@ -1,18 +1,18 @@
-//! JSON of the coordinator's answers: the messages as they are, with a version of the form, times that can
-//! be read and names in place of enum numbers.
+//! JSON output: the API messages, with a schema version, readable timestamps and names for enum values.
 
-use super::escape::is_hostile;
+use super::escape::needs_escape;
 use super::units;
-use quorate_proto::v1::{ArtifactKind, Distribution, DrillPart, Severity};
+use quorate_proto::v1::{ArtifactKind, Distribution, DrillPart, Problem, Severity};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-/// Raised when a field is renamed or changes its meaning; new fields do not raise it.
+/// Incremented when a field is renamed or changes its meaning, but not for new fields.
 const SCHEMA_VERSION: u32 = 1;
 
-/// A message as a value, decorated, with `schema_version` in front.
-pub fn document<T: Serialize>(message: &T) -> Result<Value, serde_json::Error> {
-    let mut value = serde_json::to_value(message)?;
+/// Converts a message into the document that `-o json` and `-o yaml` print.
+pub fn document<T: Serialize>(message: &T) -> Result<Value, Problem> {
+    let mut value = serde_json::to_value(message)
+        .map_err(|error| Problem::new("output-failed", error.to_string()))?;
     decorate(&mut value);
     if let Value::Object(map) = &mut value {
         map.insert("schema_version".to_owned(), SCHEMA_VERSION.into());
@@ -20,22 +20,22 @@ pub fn document<T: Serialize>(message: &T) -> Result<Value, serde_json::Error> {
     Ok(value)
 }
 
-/// Indented, with nothing in it that acts on a terminal.
+/// Indented JSON that is safe to print on a terminal.
 pub fn pretty(value: &Value) -> String {
     escape(&format!("{value:#}")) + "\n"
 }
 
-/// On one line, ended.
+/// The same on a single line.
 pub fn line(value: &Value) -> String {
     escape(&value.to_string()) + "\n"
 }
 
-/// JSON itself leaves 0x7f, C1 controls and direction marks as they are. Such characters stand inside of
-/// strings only, where their escape means the same.
+/// serde_json leaves DEL, C1 controls and direction marks unescaped. They occur only inside strings, where an escape
+/// sequence has the same meaning.
 fn escape(json: &str) -> String {
     let mut out = String::with_capacity(json.len());
     for c in json.chars() {
-        if c != '\n' && is_hostile(c) {
+        if c != '\n' && needs_escape(c) {
             let mut units = [0; 2];
             for unit in c.encode_utf16(&mut units) {
                 out.push_str(&format!("\\u{unit:04x}"));
@@ -106,7 +106,7 @@ pub fn distribution_name(distribution: Distribution) -> &'static str {
     }
 }
 
-pub fn severity_name(severity: Severity) -> &'static str {
+fn severity_name(severity: Severity) -> &'static str {
     match severity {
         Severity::Unspecified => "unknown",
         Severity::Ok => "ok",
@@ -142,7 +142,7 @@ mod tests {
     use quorate_proto::v1::{AuditEntry, ClusterStatus, StatusResponse, TokenInfo};
 
     #[test]
-    fn times_names_and_version() {
+    fn adds_times_names_and_version() {
         let token = document(&TokenInfo {
             expires_unix: 1_795_225_380,
             ..TokenInfo::default()
@@ -172,10 +172,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_acts_on_a_terminal_and_all_reads_back() {
+    fn escapes_control_characters_losslessly() {
         let text = "\x1b[2J\u{9b}31m\u{7f}\u{202e}\u{e0041}é\n";
         let literal = line(&text.into());
-        assert!(!literal.trim_end().contains(is_hostile), "{literal:?}");
+        assert!(!literal.trim_end().contains(needs_escape), "{literal:?}");
         assert_eq!(serde_json::from_str::<String>(&literal).unwrap(), text);
     }
 }

@@ -1,6 +1,7 @@
-//! Sizes, durations and points in time for people.
+//! Human-readable sizes, durations and times.
 
 pub use crate::clock::rfc3339;
+use jiff::{Span, SpanRelativeTo};
 use std::time::Duration;
 
 const MINUTE: u64 = 60;
@@ -42,7 +43,7 @@ pub fn duration(length: Duration) -> String {
     }
 }
 
-/// `3m12s ago`, `in 23h59m`, `now`; `never` for 0, which the wire uses for unset.
+/// `3m12s ago`, `in 23h59m` or `now`. The API uses 0 for unset, which is `never`.
 pub fn relative(now_ms: i64, then_ms: i64) -> String {
     if then_ms == 0 {
         return "never".to_owned();
@@ -57,41 +58,33 @@ pub fn relative(now_ms: i64, then_ms: i64) -> String {
     }
 }
 
-/// Seconds of the wire as milliseconds, without overflow for hostile values.
+/// Converts seconds from the API to milliseconds without overflowing.
 pub fn ms(unix_seconds: i64) -> i64 {
     unix_seconds.saturating_mul(1000)
 }
 
-/// `1h`, `90m`, `7d`, `1h30m`. Whole units, each at most once, at least one second.
+/// The time from `start_ms` to `end_ms`, or `0s` if that is negative.
+pub fn elapsed(start_ms: i64, end_ms: i64) -> String {
+    let ms = u64::try_from(end_ms.saturating_sub(start_ms)).unwrap_or_default();
+    duration(Duration::from_millis(ms))
+}
+
+/// The duration in the API's unit.
+pub fn seconds(length: Duration) -> u32 {
+    u32::try_from(length.as_secs()).unwrap_or(u32::MAX)
+}
+
+/// Parses `90m`, `1h30m` or `7d` into a positive, whole number of seconds that fits the API.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("'{text}' is not a duration such as 30m, 1h30m or 7d");
-    let mut total: u64 = 0;
-    let mut rest = text;
-    let mut smallest = u64::MAX;
-    while !rest.is_empty() {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, tail) = rest.split_at(digits);
-        let mut characters = tail.chars();
-        let unit = match characters.next() {
-            Some('d') => DAY,
-            Some('h') => HOUR,
-            Some('m') => MINUTE,
-            Some('s') => 1,
-            Some(_) | None => return Err(wrong()),
-        };
-        let number: u64 = number.parse().map_err(|_| wrong())?;
-        if unit >= smallest {
-            return Err(wrong());
-        }
-        smallest = unit;
-        let part = number.checked_mul(unit).ok_or_else(wrong)?;
-        total = total.checked_add(part).ok_or_else(wrong)?;
-        rest = characters.as_str();
+    let days = SpanRelativeTo::days_are_24_hours();
+    let length = text.parse::<Span>().and_then(|span| span.to_duration(days));
+    let whole = length.ok().filter(|length| length.subsec_nanos() == 0);
+    match whole.and_then(|length| u32::try_from(length.as_secs()).ok()) {
+        Some(seconds @ 1..) => Ok(Duration::from_secs(seconds.into())),
+        Some(0) | None => Err(format!(
+            "'{text}' is not a duration such as 30m, 1h30m or 7d"
+        )),
     }
-    if total == 0 || u32::try_from(total).is_err() {
-        return Err(wrong());
-    }
-    Ok(Duration::from_secs(total))
 }
 
 #[cfg(test)]
@@ -129,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn moments() {
+    fn relative_times() {
         let now = 1_795_225_380_000;
         assert_eq!(relative(now, now - 192_000), "3m12s ago");
         assert_eq!(relative(now, now + 86_399_000), "in 23h59m");
@@ -143,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn written_durations() {
+    fn parses_durations() {
         for (text, want) in [
             ("1h", Some(3600)),
             ("90m", Some(5400)),
@@ -152,6 +145,9 @@ mod tests {
             ("15s", Some(15)),
             ("", None),
             ("0s", None),
+            ("1500ms", None),
+            ("1mo", None),
+            ("1M", None),
             ("1", None),
             ("h", None),
             ("1m1h", None),

@@ -1,145 +1,42 @@
-//! Writes YAML that YAML 1.1 and 1.2 readers understand alike: whatever an older reader could take for a
-//! boolean, a number or a date is quoted.
+//! YAML output that YAML 1.1 and 1.2 parsers read alike and that is safe to print on a terminal.
 
-use super::escape::is_hostile;
+use super::escape::needs_escape;
 use serde_json::Value;
 
 pub fn to_yaml(value: &Value) -> String {
+    // A block scalar cannot contain escape sequences.
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+    let yaml = serde_saphyr::to_string_with_options(&mark(value), options);
     let mut out = String::new();
-    match value {
-        Value::Object(map) if !map.is_empty() => write_map(&mut out, map, 0),
-        Value::Array(list) if !list.is_empty() => write_list(&mut out, list, 0),
-        Value::Object(_)
-        | Value::Array(_)
-        | Value::Null
-        | Value::Bool(_)
-        | Value::Number(_)
-        | Value::String(_) => {
-            out.push_str(&scalar(value, 0));
-            out.push('\n');
+    for c in yaml.expect("JSON values always serialize").chars() {
+        if is_left_raw(c) {
+            out.truncate(out.strip_suffix(r"\0").unwrap_or(&out).len());
+            out.push_str(&format!("\\U{:08x}", u32::from(c)));
+        } else {
+            out.push(c);
         }
     }
     out
 }
 
-fn write_map(out: &mut String, map: &serde_json::Map<String, Value>, indent: usize) {
-    for (at, (key, value)) in map.iter().enumerate() {
-        // The first key of a list's item stands behind its dash.
-        if at > 0 || !out.ends_with("- ") {
-            pad(out, indent);
-        }
-        out.push_str(&word(key));
-        out.push(':');
-        write_value(out, value, indent);
-    }
+/// The invisible characters that the serializer does not escape.
+fn is_left_raw(c: char) -> bool {
+    needs_escape(c) && !c.is_control() && !matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}')
 }
 
-fn write_value(out: &mut String, value: &Value, indent: usize) {
+/// Puts a NUL before each such character, which makes the serializer double-quote the string and write `\0` there.
+/// [`to_yaml`] then replaces the pair with the character's escape sequence.
+fn mark(value: &Value) -> Value {
+    let text = |text: &str| -> String {
+        let marked = |c| is_left_raw(c).then_some('\0').into_iter().chain([c]);
+        text.chars().flat_map(marked).collect()
+    };
     match value {
-        Value::Object(map) if !map.is_empty() => {
-            out.push('\n');
-            write_map(out, map, indent + 2);
-        }
-        Value::Array(list) if !list.is_empty() => {
-            out.push('\n');
-            write_list(out, list, indent);
-        }
-        Value::Object(_)
-        | Value::Array(_)
-        | Value::Null
-        | Value::Bool(_)
-        | Value::Number(_)
-        | Value::String(_) => {
-            out.push(' ');
-            out.push_str(&scalar(value, indent + 2));
-            out.push('\n');
-        }
+        Value::String(string) => text(string).into(),
+        Value::Array(list) => list.iter().map(mark).collect(),
+        Value::Object(map) => map.iter().map(|(key, it)| (text(key), mark(it))).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
     }
-}
-
-fn write_list(out: &mut String, list: &[Value], indent: usize) {
-    for item in list {
-        pad(out, indent);
-        match item {
-            Value::Object(map) if !map.is_empty() => {
-                out.push_str("- ");
-                write_map(out, map, indent + 2);
-            }
-            Value::Object(_)
-            | Value::Array(_)
-            | Value::Null
-            | Value::Bool(_)
-            | Value::Number(_)
-            | Value::String(_) => {
-                out.push('-');
-                write_value(out, item, indent + 2);
-            }
-        }
-    }
-}
-
-fn pad(out: &mut String, indent: usize) {
-    out.extend(std::iter::repeat_n(' ', indent));
-}
-
-fn scalar(value: &Value, indent: usize) -> String {
-    match value {
-        Value::String(text) if is_block(text) => block(text, indent),
-        Value::String(text) => word(text),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            value.to_string()
-        }
-    }
-}
-
-/// PEM and the like: several printable lines, each ended.
-fn is_block(text: &str) -> bool {
-    text.ends_with('\n')
-        && !text.ends_with("\n\n")
-        && !text.starts_with([' ', '\n', '\t'])
-        && !text.chars().any(|c| c != '\n' && is_hostile(c))
-}
-
-fn block(text: &str, indent: usize) -> String {
-    let mut out = String::from("|");
-    for line in text.lines() {
-        out.push('\n');
-        if !line.is_empty() {
-            pad(&mut out, indent);
-            out.push_str(line);
-        }
-    }
-    out
-}
-
-fn word(text: &str) -> String {
-    let plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
-        && text
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '/' | '-'));
-    let lower = text.to_ascii_lowercase();
-    let taken = matches!(
-        lower.as_str(),
-        "y" | "n" | "yes" | "no" | "on" | "off" | "true" | "false" | "null"
-    );
-    if plain && !taken {
-        return text.to_owned();
-    }
-    quoted(text)
-}
-
-/// A double-quoted scalar reads every escape of JSON but surrogate pairs.
-fn quoted(text: &str) -> String {
-    let json = Value::from(text).to_string();
-    let mut out = String::with_capacity(json.len());
-    for c in json.chars() {
-        match u32::from(c) {
-            code @ 0x1_0000.. if is_hostile(c) => out.push_str(&format!("\\U{code:08x}")),
-            code if is_hostile(c) => out.push_str(&format!("\\u{code:04x}")),
-            _ => out.push(c),
-        }
-    }
-    out
 }
 
 #[cfg(test)]
@@ -148,43 +45,22 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn layout() {
-        let value = json!({
-            "clusters": [{"name": "prod", "tags": ["a", "1"], "empty": [], "deep": {"on": true}}, [], ["x"], [{"k": 1}]],
-            "pem": "-----BEGIN\nab\n",
-            "token": "no",
-            "when": "2026-11-21",
-        });
-        let text = to_yaml(&value);
-        assert_eq!(
-            text,
-            "clusters:\n\
-             - deep:\n\
-             \x20   \"on\": true\n\
-             \x20 empty: []\n\
-             \x20 name: prod\n\
-             \x20 tags:\n\
-             \x20 - a\n\
-             \x20 - \"1\"\n\
-             - []\n\
-             -\n\
-             \x20 - x\n\
-             -\n\
-             \x20 - k: 1\n\
-             pem: |\n\
-             \x20 -----BEGIN\n\
-             \x20 ab\n\
-             token: \"no\"\n\
-             when: \"2026-11-21\"\n"
-        );
+    fn quotes_strings_that_look_like_other_types() {
+        let words = "yes No ON off y n true null ~ 1 1.5 1e3 0x1f 0123 1_000 1:30 .inf 2026-11-21 2026-11-21T01:43:00Z";
+        for word in words.split(' ') {
+            let expected = format!("\"{word}\":\n- \"{word}\"\n- plain\n");
+            assert_eq!(to_yaml(&json!({word: [word, "plain"]})), expected);
+        }
     }
 
     #[test]
-    fn reads_back_as_it_was() {
+    fn round_trips_without_control_characters() {
         for value in [
             json!({"a": {"b": [1, 2.5, null, true, "yes", "", " x", "a: b", "# c", "\u{1b}[2J", "ü\u{202e}\u{e0041}😀", "-", "~", "0x1f"]}}),
             json!({"pem": "line\n\n  indented\nend\n", "raw": "no end\nhere", "double": "x\n\n", "lead": "\nx\n", "tab": "\tx\n"}),
             json!([[["deep"]], {"": "empty key", "a b": {}}]),
+            json!({"k\u{202e}": "\0\u{200b}\\0\u{ad}\u{feff}\u{2028}\u{9b}"}),
+            json!([[], ["x"], [{"k": 1}]]),
             json!("one"),
             json!({}),
         ] {
@@ -193,7 +69,7 @@ mod tests {
                 serde_saphyr::from_str(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
             assert_eq!(back, value, "{text}");
             assert!(
-                !text.chars().any(|c| c != '\n' && is_hostile(c)) || text.contains('\t'),
+                !text.chars().any(|c| c != '\n' && needs_escape(c)),
                 "{text:?}"
             );
         }

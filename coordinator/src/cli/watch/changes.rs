@@ -1,28 +1,28 @@
-//! What is new in an event. Of nodes it tells those that are not as they were; seconds that remain are no news to people.
+//! Detects which nodes changed in an event. A changed countdown does not count.
 
 use quorate_proto::v1::{NodeProgress, OperationEvent};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct Changes {
-    nodes: BTreeMap<String, Seen>,
+    nodes: BTreeMap<String, TrackedNode>,
 }
 
-/// A node, and since when it has been in its phase.
+/// A node's progress and the time at which it entered its phase.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Seen {
+pub struct TrackedNode {
     pub node: NodeProgress,
     pub since_ms: i64,
 }
 
 impl Changes {
-    /// Takes the event in; returns the nodes with news.
+    /// Records the event and returns the nodes that changed.
     pub fn take(&mut self, event: &OperationEvent, now_ms: i64) -> Vec<NodeProgress> {
         let mut changed = Vec::new();
         for node in &event.nodes {
             let before = self.nodes.get(&node.node);
             let same = before.filter(|before| before.node.phase == node.phase);
-            let seen = Seen {
+            let seen = TrackedNode {
                 since_ms: same.map_or(now_ms, |before| before.since_ms),
                 node: node.clone(),
             };
@@ -34,12 +34,12 @@ impl Changes {
         changed
     }
 
-    pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Seen> + Clone {
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = &TrackedNode> + Clone {
         self.nodes.values()
     }
 }
 
-/// The same text with other numbers: seconds that remain are no news, nor is what has not changed at all.
+/// Whether the two differ at most in the numbers of their detail.
 fn only_counts_down(before: &NodeProgress, now: &NodeProgress) -> bool {
     let same = |node: &NodeProgress| {
         (
@@ -51,7 +51,7 @@ fn only_counts_down(before: &NodeProgress, now: &NodeProgress) -> bool {
     same(before) == same(now)
 }
 
-/// Digits in names and addresses are kept: a wait for cp2 is not the wait for cp3.
+/// Removes standalone numbers. Digits in names and addresses stay, so that cp2 and cp3 still differ.
 pub fn without_numbers(text: &str) -> String {
     let is_number = |word: &&str| {
         word.trim_matches(['(', ')', ',', ';'])
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed() {
+    fn reports_only_changed_nodes() {
         let mut changes = Changes::default();
         let (a, b) = (node("a", "install"), node("b", "waiting"));
         assert_eq!(
@@ -100,11 +100,7 @@ mod tests {
         };
         assert_eq!(changes.take(&event(&[waits(10)]), 5), [waits(10)]);
         assert_eq!(changes.take(&event(&[waits(9)]), 5), [], "a countdown");
-        assert_eq!(
-            changes.take(&event(&[]), 5),
-            [],
-            "a line of the log says nothing of nodes"
-        );
+        assert_eq!(changes.take(&event(&[]), 5), [], "a log event has no nodes");
         let shown: Vec<_> = changes.nodes().map(|it| it.node.clone()).collect();
         assert_eq!(shown, [a, joins, waits(9)]);
     }

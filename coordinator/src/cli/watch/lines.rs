@@ -1,8 +1,8 @@
-//! The progress of an operation on a few nodes, as plain lines. A wait that several nodes share is printed once.
+//! Plain progress lines for a few nodes. Nodes that wait for the same thing share a line.
 
 use super::changes::without_numbers;
-use super::rows::{State, state};
-use crate::cli::text::{clean, flat};
+use super::rows::{State, detail, state};
+use crate::cli::text::clean;
 use quorate_proto::v1::NodeProgress;
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub struct Lines {
     /// The nodes whose last line said that they are ready.
     ready: BTreeSet<String>,
-    /// The last wait of the whole operation that was printed, without its countdown.
+    /// The last operation-wide wait that was printed, without its countdown.
     wait: String,
 }
 
@@ -21,7 +21,7 @@ impl Lines {
         let mut lines: Vec<(String, String)> = Vec::new();
         let mut wait = None;
         for node in changed {
-            let mut detail = flat(node.problem.as_ref().map_or(&node.detail, |it| &it.what));
+            let mut detail = detail(node);
             if state(node) == State::Ready {
                 // The coordinator attaches what the whole operation waits for to every ready node.
                 if !detail.is_empty() {
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_wait_for_the_same_share_a_line() {
+    fn nodes_with_the_same_wait_share_a_line() {
         let waits = |name, detail| (name, "waiting", detail);
         let lines = printed(&[
             &[

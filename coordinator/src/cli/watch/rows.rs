@@ -1,11 +1,12 @@
-//! Which nodes a live view shows. A terminal has few rows: those at work come first.
+//! Selects the nodes for the live view. If they do not all fit, failed and working nodes come first.
 
-use super::changes::Seen;
-use super::many::{is_slow, since, summary};
-use crate::cli::text::{Look, Tone, clean, flat};
+use super::changes::TrackedNode;
+use super::summary::{is_slow, summary};
+use crate::cli::text::units::elapsed;
+use crate::cli::text::{Style, Tone, clean, one_line};
 use quorate_proto::v1::NodeProgress;
 
-/// Rows that leave room for what stands above on a small terminal.
+/// Leaves room for earlier output on a small terminal.
 pub const ROWS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,13 +32,17 @@ pub fn state(node: &NodeProgress) -> State {
     }
 }
 
-/// One row a node, in the order of names, while all fit; otherwise how many are where, and the most urgent ones.
-pub fn rows<'a>(nodes: impl ExactSizeIterator<Item = &'a Seen> + Clone, look: &Look) -> Vec<Row> {
+/// One row per node in name order if they all fit; otherwise a summary and the most urgent nodes.
+pub fn rows<'a>(
+    nodes: impl ExactSizeIterator<Item = &'a TrackedNode> + Clone,
+    style: &Style,
+) -> Vec<Row> {
     let many = nodes.len() > ROWS;
     let mut rows = Vec::new();
-    let mut shown: Vec<(State, &Seen)> = nodes.clone().map(|it| (state(&it.node), it)).collect();
+    let mut shown: Vec<(State, &TrackedNode)> =
+        nodes.clone().map(|it| (state(&it.node), it)).collect();
     if many {
-        // Who has been at it for longest may be stuck.
+        // The node that has been in its phase longest may be stuck.
         shown.sort_by_key(|(state, seen)| (*state, seen.since_ms));
         let worst = shown.first().map_or(State::Ready, |(state, _)| *state);
         shown.truncate(ROWS - 1);
@@ -51,9 +56,9 @@ pub fn rows<'a>(nodes: impl ExactSizeIterator<Item = &'a Seen> + Clone, look: &L
     let widths = names.iter().map(|name| name.chars().count());
     let width = widths.max().unwrap_or_default();
     for ((state, seen), name) in shown.iter().zip(&names) {
-        let slow = many && is_slow(seen, look.now_ms);
-        let slow = slow.then(|| format!("  ({})", since(seen, look.now_ms)));
-        let text = text(*state, &seen.node, name, width, look);
+        let slow = many && is_slow(seen, style.now_ms);
+        let slow = slow.then(|| format!("  ({})", elapsed(seen.since_ms, style.now_ms)));
+        let text = text(*state, &seen.node, name, width, style);
         rows.push(Row {
             state: *state,
             text: text + &slow.unwrap_or_default(),
@@ -62,21 +67,21 @@ pub fn rows<'a>(nodes: impl ExactSizeIterator<Item = &'a Seen> + Clone, look: &L
     rows
 }
 
-fn text(state: State, node: &NodeProgress, name: &str, width: usize, look: &Look) -> String {
+fn text(state: State, node: &NodeProgress, name: &str, width: usize, style: &Style) -> String {
     let tone = match state {
         State::Failed => Tone::Bad,
         State::Working => Tone::Strong,
         State::Waiting => Tone::Dim,
         State::Ready => Tone::Good,
     };
-    let phase = look.paint(tone, format!("{:9}", clean(&node.phase)));
-    let detail = match &node.problem {
-        Some(problem) => flat(&problem.what),
-        None => flat(&node.detail),
-    };
-    format!("{name:width$}  {phase}  {detail}")
-        .trim_end()
-        .to_owned()
+    let phase = style.paint(tone, format!("{:9}", clean(&node.phase)));
+    let line = format!("{name:width$}  {phase}  {}", detail(node));
+    line.trim_end().to_owned()
+}
+
+/// The node's problem, or else its detail, on one line.
+pub fn detail(node: &NodeProgress) -> String {
+    one_line(node.problem.as_ref().map_or(&node.detail, |it| &it.what))
 }
 
 #[cfg(test)]
@@ -84,15 +89,8 @@ mod tests {
     use super::*;
     use quorate_proto::v1::Problem;
 
-    const LOOK: Look = Look {
-        color: false,
-        width: None,
-        wide: false,
-        now_ms: 0,
-    };
-
-    fn node(name: &str, phase: &str, detail: &str) -> Seen {
-        Seen {
+    fn node(name: &str, phase: &str, detail: &str) -> TrackedNode {
+        TrackedNode {
             node: NodeProgress {
                 node: name.into(),
                 phase: phase.into(),
@@ -104,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn few_nodes_keep_their_places() {
+    fn few_nodes_keep_their_order() {
         let mut failed = node("w1", "failed", "ignored");
         failed.node.problem = Some(Problem::new("x", "disk\x07 full"));
         let nodes = [
@@ -112,7 +110,7 @@ mod tests {
             node("cp-22", "join", "promotes"),
             failed,
         ];
-        let rows = rows(nodes.iter(), &LOOK);
+        let rows = rows(nodes.iter(), &Style::default());
         let shown: Vec<(State, &str)> = rows.iter().map(|r| (r.state, r.text.as_str())).collect();
         assert_eq!(
             shown,
@@ -126,7 +124,7 @@ mod tests {
 
     #[test]
     fn many_nodes_are_counted_and_the_urgent_ones_shown() {
-        let mut nodes: Vec<Seen> = (0..100)
+        let mut nodes: Vec<TrackedNode> = (0..100)
             .map(|i| node(&format!("w{i:03}"), "ready", ""))
             .collect();
         nodes[99] = node("w099", "waiting", "");
@@ -134,9 +132,9 @@ mod tests {
         nodes[70] = node("w070", "install", "unpacks");
         nodes[60] = node("w060", "install", "unpacks");
         nodes[60].since_ms = 360_000;
-        let later = Look {
+        let later = Style {
             now_ms: 400_000,
-            ..LOOK
+            ..Style::default()
         };
         let shown = rows(nodes.iter(), &later);
         let texts: Vec<&str> = shown.iter().map(|row| row.text.as_str()).collect();
@@ -154,6 +152,6 @@ mod tests {
         nodes
             .iter_mut()
             .for_each(|it| it.node.phase = "join".into());
-        assert_eq!(rows(nodes.iter(), &LOOK).len(), ROWS);
+        assert_eq!(rows(nodes.iter(), &Style::default()).len(), ROWS);
     }
 }

@@ -1,7 +1,7 @@
-//! `quorate status --watch`: drawn anew when something has changed.
+//! `quorate status --watch`, which redraws on every change.
 
 use super::interrupt;
-use super::mirror::Mirror;
+use super::status_cache::StatusCache;
 use crate::cli::args::Format;
 use crate::cli::connect::{Client, failed};
 use crate::cli::console::Console;
@@ -10,22 +10,22 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output;
 use crate::cli::render::status::all_healthy;
-use crate::cli::text::json;
+
 use crate::cli::text::units::rfc3339;
 use crate::clock;
-use quorate_proto::v1::{Problem, StatusEvent, WatchStatusRequest};
+use quorate_proto::v1::{StatusEvent, WatchStatusRequest};
 use std::time::Duration;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
 
-/// Between attempts to reach a coordinator that is away: its return cannot be observed but by trying.
-const PAUSE: Duration = Duration::from_secs(2);
-/// Home, then clear what is below: no flicker as with clearing first.
+/// The delay between reconnection attempts.
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
+/// Moving the cursor home and clearing after drawing avoids flicker.
 const HOME: &str = "\x1b[H";
 const CLEAR_BELOW: &str = "\x1b[J";
 const CLEAR_LINE_END: &str = "\x1b[K\n";
 
-/// Until Ctrl-C. A coordinator that is away for a moment does not end it.
+/// Runs until Ctrl-C, and reconnects while the coordinator is unreachable.
 pub async fn follow(
     console: &Console,
     context: &Context,
@@ -33,7 +33,7 @@ pub async fn follow(
     cluster: String,
     format: Format,
 ) -> Outcome<Exit> {
-    let mut leave = interrupt();
+    let mut detach = interrupt();
     let mut healthy = true;
     loop {
         let request = WatchStatusRequest {
@@ -45,7 +45,7 @@ pub async fn follow(
         };
         let ended = tokio::select! {
             ended = watching => ended,
-            () = &mut leave => break,
+            () = &mut detach => break,
         };
         let failure = match ended {
             Ok(shown) => return shown.map(|()| Exit::Ok),
@@ -54,52 +54,46 @@ pub async fn follow(
         if failure.exit != Exit::Unreachable {
             return Err(failure);
         }
-        console.complain(&failure);
+        console.print_error(&failure);
         tokio::select! {
-            () = sleep(PAUSE) => {}
-            () = &mut leave => break,
+            () = sleep(RECONNECT_DELAY) => {}
+            () = &mut detach => break,
         }
     }
-    Ok(if healthy { Exit::Ok } else { Exit::Pending })
+    Ok(Exit::of_health(healthy))
 }
 
-/// Until the stream breaks, or nobody reads what is written.
+/// Runs until the stream breaks or the output is closed.
 async fn draw(
     console: &Console,
     format: Format,
     mut events: Streaming<StatusEvent>,
     healthy: &mut bool,
 ) -> Result<Outcome<()>, Status> {
-    let mut mirror = Mirror::default();
+    let mut cache = StatusCache::default();
     while let Some(event) = events.message().await? {
         let more = event.more;
         if format == Format::Json
-            && let Err(failure) = object(console, &event)
+            && let Err(failure) = output::json_line(console, &event)
         {
             return Ok(Err(failure));
         }
-        mirror.take(event);
+        cache.apply(event);
         if more {
             continue;
         }
-        let state = mirror.state();
+        let state = cache.state();
         *healthy = all_healthy(&state);
         if format == Format::Json {
             continue;
         }
         let shown = output::text(console, format, &state)
-            .and_then(|text| console.data(&frame(&text, console.redraws, clock::unix_ms())));
+            .and_then(|text| console.print(&frame(&text, console.redraws, clock::unix_ms())));
         if shown.is_err() {
             return Ok(shown);
         }
     }
-    Err(Status::unavailable("the coordinator has ended the watch"))
-}
-
-fn object(console: &Console, event: &StatusEvent) -> Outcome<()> {
-    let document = json::document(event);
-    let document = document.map_err(|error| Problem::new("output-failed", error.to_string()))?;
-    console.data(&json::line(&document))
+    Err(Status::unavailable("the coordinator closed the watch"))
 }
 
 fn frame(text: &str, redraw: bool, now_ms: i64) -> String {

@@ -1,31 +1,32 @@
-//! Showing events: rows that redraw themselves on a terminal, one line a change elsewhere, or JSON.
+//! Displays operation events as live rows on a terminal, as plain lines, or as JSON.
 
 use super::changes::{Changes, without_numbers};
 use super::lines::Lines;
-use super::many::Plain;
-use super::rows::{Row, State, rows};
+use super::rows::{ROWS, Row, State, rows};
+use super::summary::SummaryLines;
 use crate::cli::args::ProgressMode;
 use crate::cli::console::Console;
 use crate::cli::failure::Outcome;
-use crate::cli::render::operations::{is_over, took};
+use crate::cli::output;
+use crate::cli::render::operations::{duration_of, is_finished};
 use crate::cli::text::units::rfc3339;
-use crate::cli::text::{clean, flat, json};
+use crate::cli::text::{clean, one_line};
 use crate::clock;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use quorate_proto::problem::WARNING;
-use quorate_proto::v1::{OperationEvent, Problem};
+use quorate_proto::v1::OperationEvent;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Redraws of the spinners.
+/// The redraw interval of the spinners.
 const TICK: Duration = Duration::from_millis(120);
-/// Different warnings that are shown without `--verbose`.
+/// The number of distinct warnings to show without `--verbose`.
 const WARNINGS: usize = 20;
 
 pub struct View<'a> {
     console: &'a Console,
     changes: Changes,
-    form: Form,
+    mode: Mode,
     events: u64,
     warnings: Warnings,
 }
@@ -40,42 +41,42 @@ impl Warnings {
     }
 }
 
-enum Form {
+enum Mode {
     Live(Live),
-    Plain(Plain, Lines),
+    Plain(SummaryLines, Lines),
     Json,
-    /// Remarks only.
+    /// Prints only connection notes.
     Silent,
 }
 
 impl<'a> View<'a> {
     pub fn new(console: &'a Console, mode: ProgressMode) -> Self {
-        let form = match mode {
-            ProgressMode::Auto if console.live && !console.quiet => Form::Live(Live::new()),
+        let mode = match mode {
+            ProgressMode::Auto if console.live && !console.quiet => Mode::Live(Live::new()),
             ProgressMode::Auto | ProgressMode::Plain => {
-                Form::Plain(Plain::default(), Lines::default())
+                Mode::Plain(SummaryLines::default(), Lines::default())
             }
-            ProgressMode::Json => Form::Json,
+            ProgressMode::Json => Mode::Json,
         };
-        View::of(console, form)
+        View::of(console, mode)
     }
 
-    /// Of an operation that is somebody else's.
+    /// A view for waiting on another user's operation.
     pub fn silent(console: &'a Console) -> Self {
-        View::of(console, Form::Silent)
+        View::of(console, Mode::Silent)
     }
 
-    fn of(console: &'a Console, form: Form) -> Self {
+    fn of(console: &'a Console, mode: Mode) -> Self {
         View {
             console,
             changes: Changes::default(),
-            form,
+            mode,
             events: 0,
             warnings: Warnings::default(),
         }
     }
 
-    /// Events shown so far.
+    /// The number of events shown so far.
     pub fn events(&self) -> u64 {
         self.events
     }
@@ -88,19 +89,19 @@ impl<'a> View<'a> {
             true => !event.line.is_empty(),
             false => self.warnings.is_new(&event.line),
         };
-        match &mut self.form {
-            Form::Live(live) => {
+        match &mut self.mode {
+            Mode::Live(live) => {
                 if shows_line {
-                    live.say(&log_line(event));
+                    live.note(&log_line(event));
                 }
                 live.head(event);
-                live.draw(&rows(self.changes.nodes(), &self.console.err_look()));
+                live.draw(&rows(self.changes.nodes(), &self.console.err_style()));
             }
-            Form::Plain(plain, lines) => {
+            Mode::Plain(plain, lines) => {
                 let nodes = self.changes.nodes();
                 let operation = event.operation.as_ref();
-                let lines = match Plain::is_for(nodes.len()) {
-                    true => plain.lines(nodes, operation.is_some_and(is_over), now),
+                let lines = match nodes.len() > ROWS {
+                    true => plain.lines(nodes, operation.is_some_and(is_finished), now),
                     false => lines.of(operation.map_or("", |it| &it.cluster), &changed),
                 };
                 for line in lines {
@@ -111,27 +112,23 @@ impl<'a> View<'a> {
                         .note(format!("{}  {}", rfc3339(now), log_line(event)));
                 }
             }
-            Form::Json => {
-                let document = json::document(event)
-                    .map_err(|error| Problem::new("output-failed", error.to_string()))?;
-                self.console.data(&json::line(&document))?;
-            }
-            Form::Silent => {}
+            Mode::Json => output::json_line(self.console, event)?,
+            Mode::Silent => {}
         }
         Ok(())
     }
 
-    /// A remark about watching itself.
-    pub fn say(&self, text: &str) {
-        match &self.form {
-            Form::Live(live) => live.say(text),
-            Form::Plain(..) | Form::Json | Form::Silent => self.console.note(text),
+    /// Prints a note about the watch itself.
+    pub fn note(&self, text: &str) {
+        match &self.mode {
+            Mode::Live(live) => live.note(text),
+            Mode::Plain(..) | Mode::Json | Mode::Silent => self.console.note(text),
         }
     }
 }
 
 fn log_line(event: &OperationEvent) -> String {
-    format!("{}: {}", clean(&event.line_node), flat(&event.line))
+    format!("{}: {}", clean(&event.line_node), one_line(&event.line))
 }
 
 /// The rows of [`rows`] under a headline.
@@ -146,7 +143,7 @@ impl Live {
     fn new() -> Self {
         let all = MultiProgress::with_draw_target(ProgressDrawTarget::stderr());
         let head = all.add(ProgressBar::new_spinner());
-        head.set_style(style("{msg}"));
+        head.set_style(bar_style("{msg}"));
         head.enable_steady_tick(TICK);
         Live {
             all,
@@ -156,7 +153,7 @@ impl Live {
         }
     }
 
-    /// The headline counts the time on its own between events.
+    /// Sets the headline, whose timer keeps running between events.
     fn head(&mut self, event: &OperationEvent) {
         let Some(operation) = event.operation.as_ref().filter(|_| !self.titled) else {
             return;
@@ -165,11 +162,11 @@ impl Live {
         let title = format!("{} {}", clean(&operation.kind), clean(&operation.cluster));
         let operation = operation.clone();
         let since = move |_: &ProgressState, out: &mut dyn std::fmt::Write| {
-            // A headline without its time is no harm.
-            let _ = write!(out, "{}", took(&operation, clock::unix_ms()));
+            // The timer is optional, so a write error is ignored.
+            let _ = write!(out, "{}", duration_of(&operation, clock::unix_ms()));
         };
-        let style = style("{msg}, {since}").with_key("since", since);
-        self.head.set_style(style);
+        let bar_style = bar_style("{msg}, {since}").with_key("since", since);
+        self.head.set_style(bar_style);
         self.head.set_message(title);
     }
 
@@ -185,15 +182,15 @@ impl Live {
         }
         for (row, (bar, shown)) in rows.iter().zip(&mut self.bars) {
             if *shown != Some(row.state) {
-                bar.set_style(style(template(row.state)));
+                bar.set_style(bar_style(template(row.state)));
                 *shown = Some(row.state);
             }
             bar.set_message(row.text.clone());
         }
     }
 
-    fn say(&self, text: &str) {
-        // Where standard error is gone nothing can be said.
+    fn note(&self, text: &str) {
+        // A write error cannot be reported anywhere.
         let _ = self.all.println(text);
     }
 }
@@ -204,7 +201,7 @@ impl Drop for Live {
         self.head.finish_and_clear();
         for (bar, state) in &self.bars {
             if *state == Some(State::Working) {
-                bar.set_style(style(template(State::Waiting)));
+                bar.set_style(bar_style(template(State::Waiting)));
             }
             bar.abandon();
         }
@@ -220,8 +217,8 @@ fn template(state: State) -> &'static str {
     }
 }
 
-fn style(template: &str) -> ProgressStyle {
-    // The templates are constants; one that does not parse would show as bare messages.
+fn bar_style(template: &str) -> ProgressStyle {
+    // The templates are constants, and a test checks that they parse.
     ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner())
 }
 

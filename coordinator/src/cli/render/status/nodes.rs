@@ -1,20 +1,19 @@
-//! A cluster's nodes.
+//! The Nodes section of `quorate status`.
 
-use super::indented;
-use crate::cli::render::{FEW, counts, roles};
+use crate::cli::render::{MAX_ROWS, counts, roles};
 use crate::cli::text::units::relative;
-use crate::cli::text::{Column, Grid, Item, Look, Tone, clean};
+use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Nodes that are not ready, of a cluster of many.
-const UNWELL_SHOWN: usize = 20;
+/// The number of unhealthy nodes to show for a large cluster.
+const UNHEALTHY_SHOWN: usize = 20;
 
-/// All of a few. Of many how they are, and those that are not as they should be.
-pub fn shown(status: &ClusterStatus, look: &Look) -> (String, String) {
-    if look.wide || status.nodes.len() <= FEW {
-        return (String::new(), node_table(status, &status.nodes, look));
+/// Lists every node of a small cluster. For a large one, counts the phases and lists only the unhealthy nodes.
+pub fn summary_and_table(status: &ClusterStatus, style: &Style) -> (String, String) {
+    if style.wide || status.nodes.len() <= MAX_ROWS {
+        return (String::new(), node_table(status, &status.nodes, style));
     }
     let mut phases: BTreeMap<&str, usize> = BTreeMap::new();
     for node in &status.nodes {
@@ -24,23 +23,25 @@ pub fn shown(status: &ClusterStatus, look: &Look) -> (String, String) {
     let phases = phases.iter().map(|(phase, number)| (*number, *phase));
     let mut line = format!("{}: {}", status.nodes.len(), clean(&counts(phases)));
     if lost > 0 {
-        let lost = look.paint(Tone::Bad, format!("{lost} without their agent"));
+        let lost = style.paint(Tone::Bad, format!("{lost} disconnected"));
         line.push_str(&format!("; {lost}"));
     }
-    let unwell = status.nodes.iter().filter(|node| trouble(node) > 0);
-    let mut unwell: Vec<ClusterNodeStatus> = unwell.cloned().collect();
-    unwell.sort_by_key(|node| Reverse(trouble(node)));
-    let more = unwell.len().saturating_sub(UNWELL_SHOWN);
-    unwell.truncate(UNWELL_SHOWN);
-    let mut table = node_table(status, &unwell, look);
+    let unhealthy = status.nodes.iter().filter(|node| urgency(node) > 0);
+    let mut unhealthy: Vec<ClusterNodeStatus> = unhealthy.cloned().collect();
+    unhealthy.sort_by_key(|node| Reverse(urgency(node)));
+    let more = unhealthy.len().saturating_sub(UNHEALTHY_SHOWN);
+    unhealthy.truncate(UNHEALTHY_SHOWN);
+    let mut table = node_table(status, &unhealthy, style);
     if more > 0 {
-        table.push_str(&format!("and {more} more that are not ready: -o wide\n"));
+        table.push_str(&format!(
+            "... and {more} more that are not ready (use -o wide to list all)\n"
+        ));
     }
     (line, table)
 }
 
-/// How much it needs care; 0: not at all.
-fn trouble(node: &ClusterNodeStatus) -> u8 {
+/// How urgently the node needs attention; 0 if it is healthy.
+fn urgency(node: &ClusterNodeStatus) -> u8 {
     match (node.phase.as_str(), node.connected, node.ready) {
         ("failed", _, _) => 4,
         (_, false, _) => 3,
@@ -50,7 +51,7 @@ fn trouble(node: &ClusterNodeStatus) -> u8 {
     }
 }
 
-fn node_table(status: &ClusterStatus, nodes: &[ClusterNodeStatus], look: &Look) -> String {
+fn node_table(status: &ClusterStatus, nodes: &[ClusterNodeStatus], style: &Style) -> String {
     const COLUMNS: &[Column] = &[
         Column::new("NAME"),
         Column::new("ROLES"),
@@ -62,28 +63,28 @@ fn node_table(status: &ClusterStatus, nodes: &[ClusterNodeStatus], look: &Look) 
         Column::new("VERSION"),
         Column::text("DETAIL"),
     ];
-    let mut grid = Grid::new(COLUMNS);
+    let mut table = Table::new(COLUMNS);
     for node in nodes {
-        grid.row([
+        table.row([
             (&node.name).into(),
             roles(&node.roles, status.distribution()).into(),
             (&node.address).into(),
             (&node.zone).into(),
-            agent(node, look),
-            Item::state(ready(node)),
-            Item::state(&node.phase),
+            agent(node, style),
+            Cell::state(ready(node)),
+            Cell::state(&node.phase),
             (&node.version).into(),
             (&node.detail).into(),
         ]);
     }
-    grid.render(&indented(look))
+    table.render(&style.indented())
 }
 
-fn agent(node: &ClusterNodeStatus, look: &Look) -> Item {
+fn agent(node: &ClusterNodeStatus, style: &Style) -> Cell {
     match (node.connected, node.last_seen_unix_ms) {
-        (true, _) => Item::state("connected"),
-        (false, 0) => Item::state("lost"),
-        (false, seen) => Item::new(Tone::Bad, format!("lost {}", relative(look.now_ms, seen))),
+        (true, _) => Cell::state("connected"),
+        (false, 0) => Cell::state("lost"),
+        (false, seen) => Cell::new(Tone::Bad, format!("lost {}", relative(style.now_ms, seen))),
     }
 }
 

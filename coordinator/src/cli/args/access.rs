@@ -1,0 +1,120 @@
+//! Arguments of `token`, `user`, `kubeconfig` and `audit`.
+
+use super::{LimitArgs, OutputArgs};
+use crate::cli::text::units::parse_duration;
+use clap::{Args, Subcommand, ValueEnum};
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Create a single-use join token and print the command that enrolls a node
+    ///
+    /// Examples:
+    ///   # Create a token that only cp1 can use, valid for 30 minutes
+    ///   quorate token create --node cp1 --ttl 30m
+    #[command(verbatim_doc_comment)]
+    Create {
+        /// Restrict the token to this node name
+        #[arg(long, value_name = "NAME")]
+        node: Option<String>,
+        /// Lifetime of the token
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
+        ttl: Duration,
+    },
+    /// List join tokens, without their secrets
+    List(TokensArgs),
+    /// Revoke a join token
+    Revoke {
+        /// Token ID, from `quorate token list`
+        id: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct TokensArgs {
+    /// Filter by the node that a token is for or was used by; * is a wildcard
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<String>,
+    /// Filter by state
+    #[arg(long, value_parser = ["live", "used", "expired", "revoked"])]
+    pub state: Option<String>,
+    #[command(flatten)]
+    pub limit: LimitArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// Create a user and write its context file
+    ///
+    /// Examples:
+    ///   quorate user create alice --role operator -o alice.yaml
+    #[command(verbatim_doc_comment)]
+    Create {
+        /// User name, as it appears in the audit log
+        name: String,
+        /// Role of the user
+        #[arg(long, value_enum)]
+        role: UserRole,
+        /// Lifetime of the certificate
+        #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_duration)]
+        ttl: Duration,
+        /// Context file to write
+        #[arg(short, long, value_name = "FILE")]
+        output: PathBuf,
+        /// Overwrite the file if it exists
+        #[arg(long)]
+        force: bool,
+    },
+    /// Revoke all certificates of a user
+    Revoke {
+        /// User name
+        name: String,
+        /// Skip the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum UserRole {
+    /// Full access, including user management
+    Admin,
+    /// Can change clusters
+    Operator,
+    /// Read-only access
+    Viewer,
+}
+
+#[derive(Debug, Args)]
+pub struct KubeconfigArgs {
+    /// Cluster name; optional if there is only one
+    pub cluster: Option<String>,
+    /// User name in the certificate [default: your user name]
+    #[arg(long, value_name = "NAME")]
+    pub user: Option<String>,
+    /// Lifetime of the certificate
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration)]
+    pub ttl: Duration,
+    /// Write to this file (for etcd, this directory), or - for standard output [default: merge into ~/.kube/config;
+    /// for etcd, ./CLUSTER-etcd]
+    #[arg(short, long, value_name = "OUT", conflicts_with = "merge")]
+    pub file: Option<PathBuf>,
+    /// Merge into $KUBECONFIG or ~/.kube/config
+    #[arg(long)]
+    pub merge: bool,
+    /// Overwrite existing files and kubeconfig entries
+    #[arg(long)]
+    pub force: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct AuditArgs {
+    /// Number of recent entries to show
+    #[arg(long, value_name = "COUNT", default_value_t = 50)]
+    pub limit: u32,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}

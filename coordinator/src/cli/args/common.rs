@@ -1,0 +1,99 @@
+//! Flags that several commands share.
+
+use crate::cli::text::units::parse_duration;
+use clap::{Args, ValueEnum};
+
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    #[default]
+    Table,
+    /// Table with all columns and absolute times
+    Wide,
+    Json,
+    Yaml,
+    /// Names only, one per line
+    Name,
+}
+
+/// The name of a flag's value, which the API uses too. Empty if the flag is absent.
+pub fn word(value: Option<impl ValueEnum>) -> String {
+    let value = value.and_then(|value| value.to_possible_value());
+    value.map_or(String::new(), |value| value.get_name().to_owned())
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OutputArgs {
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
+    pub output: Format,
+}
+
+/// Flags of every command that starts an operation.
+#[derive(Clone, Debug, Args)]
+pub struct ChangeArgs {
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub yes: bool,
+    /// Print the operation ID and exit; fail if another operation is in progress
+    #[arg(long, conflicts_with = "timeout")]
+    pub no_wait: bool,
+    #[command(flatten)]
+    pub watch: WatchArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct WatchArgs {
+    /// Stop waiting after this long; an operation that has started continues
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub timeout: Option<Duration>,
+    /// Progress format
+    #[arg(long, value_enum, default_value_t)]
+    pub progress: ProgressMode,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum ProgressMode {
+    /// Live display on a terminal, plain lines otherwise
+    #[default]
+    Auto,
+    Plain,
+    /// One JSON object per event on standard output, listing the nodes that changed
+    Json,
+}
+
+/// Flags of every command that shows a plan before it starts an operation.
+#[derive(Debug, Args)]
+pub struct DryRunArgs {
+    /// Print the plan without changing anything
+    #[arg(long, conflicts_with_all = ["yes", "no_wait", "timeout"])]
+    dry_run: bool,
+    /// Output format of --dry-run
+    #[arg(short, long, value_enum, value_name = "FORMAT", requires = "dry_run")]
+    output: Option<Format>,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+impl DryRunArgs {
+    /// The format in which to print the plan, if this is a dry run.
+    pub fn dry_run(&self) -> Option<Format> {
+        self.dry_run.then(|| self.output.unwrap_or_default())
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct ClusterArgs {
+    /// Cluster name; optional if there is only one
+    #[arg(long, value_name = "CLUSTER")]
+    pub cluster: Option<String>,
+}
+
+/// For lists that grow with the number of nodes.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct LimitArgs {
+    /// Maximum number of rows [default: all; on a terminal, long tables may omit healthy rows]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    pub limit: Option<u32>,
+}

@@ -1,0 +1,107 @@
+//! The implementation of each command.
+
+pub mod apply;
+pub mod artifacts;
+pub mod backup;
+pub mod certificates;
+mod change;
+pub mod cluster;
+pub mod credentials;
+pub mod drill;
+pub mod endpoint;
+pub mod local;
+pub mod logs;
+pub mod node;
+pub mod operation;
+pub mod recover;
+pub mod removal;
+pub mod snapshot;
+pub mod status;
+pub mod token;
+pub mod user;
+
+use super::connect::{self, Client};
+use super::console::Console;
+use super::context::{self, Context, ContextPaths};
+use super::exit::Exit;
+use super::failure::{Failure, Outcome};
+use super::files::PrivateFile;
+use crate::clock;
+use quorate_proto::v1::{FileChunk, Problem};
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::Streaming;
+
+/// What every command that calls the coordinator needs.
+pub struct Session<'a> {
+    pub console: &'a Console,
+    pub paths: &'a ContextPaths,
+}
+
+impl Session<'_> {
+    pub async fn open(&self) -> Outcome<(Context, Client)> {
+        let context = context::load(self.paths)?;
+        let client = connect::connect(&context).await?;
+        if let Some(note) = context.expiry_warning(clock::unix_ms()) {
+            self.console.note(note);
+        }
+        Ok((context, client))
+    }
+}
+
+/// Returns the named cluster, or the only one if no name was given.
+async fn resolve_cluster(
+    context: &Context,
+    client: &Client,
+    named: Option<String>,
+) -> Outcome<String> {
+    if let Some(name) = named {
+        return Ok(name);
+    }
+    let status = status::fetch(context, client, "").await?;
+    let mut names: Vec<String> = status.clusters.into_iter().map(|one| one.name).collect();
+    match (names.pop(), names.as_slice()) {
+        (Some(only), []) => Ok(only),
+        (Some(last), others) => Err(Failure::new(
+            Exit::Usage,
+            Problem::new("cluster-needed", "there are several clusters; specify one")
+                .because(format!("found {} and {last}", others.join(", ")))
+                .next(format!("add --cluster NAME, such as --cluster {last}")),
+        )),
+        (None, _) => Err(Problem::new("not-found-cluster", "no clusters found")
+            .next("create one: quorate apply -f FILE")
+            .into()),
+    }
+}
+
+/// Writes a stream to `file` and passes each chunk to `inspect`.
+async fn download(
+    mut chunks: Streaming<FileChunk>,
+    file: &mut PrivateFile,
+    mut inspect: impl FnMut(&[u8]),
+) -> Outcome<()> {
+    const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+    let stalled = |_| Problem::new("timeout-coordinator", "the download stalled for 60 s");
+    loop {
+        let next = timeout(STALL_TIMEOUT, chunks.message()).await;
+        let Some(chunk) = next
+            .map_err(stalled)?
+            .map_err(|it| Failure::from_status(&it))?
+        else {
+            return Ok(());
+        };
+        inspect(&chunk.data);
+        file.write(&chunk.data)?;
+    }
+}
+
+/// An older coordinator denies the calls that it does not know.
+fn explain_version(failure: Failure, command: &str) -> Failure {
+    if failure.problems.iter().all(|it| it.code != "denied-method") {
+        return failure;
+    }
+    let what = format!("the coordinator is too old for `quorate {command}`");
+    Problem::new("coordinator-too-old", what)
+        .next("upgrade the quorate-coordinator package on the coordinator's machine")
+        .into()
+}

@@ -1,0 +1,92 @@
+//! `quorate plan` and `quorate apply`.
+
+use super::Session;
+use super::change::{self, Change};
+use crate::cli::args::{ApplyArgs, Format, PlanArgs};
+use crate::cli::attachments::{self, MAX_FILE_BYTES};
+use crate::cli::connect::{LONG, call};
+use crate::cli::console::Console;
+use crate::cli::exit::Exit;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::files;
+use crate::cli::output::show;
+use crate::cli::render::Show;
+use crate::cli::text::clean_path;
+use quorate_proto::v1::{ApplyRequest, PlanRequest, Problem};
+use std::path::Path;
+
+pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
+    let request = read(session.console, &args.file.file)?;
+    let (context, mut client) = session.open().await?;
+    let plan = call(&context, LONG, client.plan(request)).await?;
+    show(session.console, args.output.output, &plan)?;
+    if let Some(exit) = change::refused(&plan.refusals) {
+        return Ok(exit);
+    }
+    let human = matches!(args.output.output, Format::Table | Format::Wide);
+    if human && !plan.nothing_to_do && !plan.only_pending_settings {
+        let file = clean_path(&args.file.file);
+        let note = format!("To apply this plan, run: quorate apply -f {file}");
+        session.console.note(note);
+    }
+    if args.detailed_exitcode && !plan.nothing_to_do {
+        return Ok(Exit::Pending);
+    }
+    Ok(Exit::Ok)
+}
+
+pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
+    let console = session.console;
+    let request = read(console, &args.file.file)?;
+    let (context, mut client) = session.open().await?;
+    let mut change = Change::new(console, &context, &client, &args.change);
+    loop {
+        let plan = call(&context, LONG, client.plan(request.clone())).await?;
+        if change.wait_if_busy(&plan.refusals).await? {
+            continue;
+        }
+        if plan.only_pending_settings && plan.refusals.is_empty() {
+            console.alert(plan.table(&console.err_style()).trim_end());
+            return Ok(Exit::Ok);
+        }
+        if let Some(exit) = change.present_plan(&plan, &plan.refusals, None)? {
+            return Ok(exit);
+        }
+        if plan.nothing_to_do {
+            return Ok(Exit::Ok);
+        }
+        change.confirm("Apply this plan?")?;
+        let request = ApplyRequest {
+            plan: Some(request.clone()),
+            expected_revision: plan.revision,
+        };
+        let response = change.start(LONG, client.apply(request)).await;
+        if !change.should_replan(&response).await? {
+            return change.follow(response?).await;
+        }
+    }
+}
+
+fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
+    let from_input = path == Path::new("-");
+    let label = if from_input {
+        "standard input".to_owned()
+    } else {
+        path.display().to_string()
+    };
+    let text = if from_input {
+        let bytes = console
+            .read_input(MAX_FILE_BYTES + 1)
+            .map_err(|error| Problem::new("input-failed", error.to_string()).at(label.clone()))?;
+        files::decode(bytes, MAX_FILE_BYTES).map_err(|problem| problem.at(label.clone()))?
+    } else {
+        let read = files::read_text(path, MAX_FILE_BYTES);
+        read.map_err(|problem| problem.next("specify a cluster file; see quorate-cluster-file(5)"))?
+    };
+    let folder = match path.parent() {
+        Some(folder) if !from_input && !folder.as_os_str().is_empty() => folder,
+        Some(_) | None => Path::new("."),
+    };
+    attachments::collect(text, folder, &label)
+        .map_err(|problems| Failure::all(Exit::Failure, problems))
+}

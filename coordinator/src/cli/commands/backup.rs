@@ -1,0 +1,149 @@
+//! `quorate backup` and `quorate restore`.
+
+use super::local::{start, suggest_root};
+use super::{Session, download};
+use crate::backup::{self, Backup, RestoreReport, Restoring};
+use crate::cli::args::{BackupArgs, RestoreArgs};
+use crate::cli::connect::{SHORT, call};
+use crate::cli::console::Console;
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::files::PrivateFile;
+use crate::cli::render::count;
+use crate::cli::text::{clean, clean_path, units};
+use crate::init::as_owner;
+use crate::serve::Config;
+use quorate_proto::v1::BackupRequest;
+use std::io::BufWriter;
+use std::path::Path;
+
+pub async fn backup(session: &Session<'_>, args: &BackupArgs) -> Outcome<Exit> {
+    let mut file = PrivateFile::create(&args.file, args.force)?;
+    match args.offline {
+        true => from_files(&args.config, &mut file).await?,
+        false => {
+            let (context, mut client) = session.open().await?;
+            let chunks = call(&context, SHORT, client.backup(BackupRequest {})).await?;
+            download(chunks, &mut file, |_| {}).await?;
+        }
+    }
+    file.sync()?;
+    // Verify the whole backup before it gets its final name.
+    let verified = backup::check(file.temporary.path())?;
+    let note = backup_summary(&verified, file.path());
+    file.commit()?;
+    session.console.note(note);
+    Ok(Exit::Ok)
+}
+
+async fn from_files(config: &Path, to: &mut PrivateFile) -> Outcome<()> {
+    let config = Config::load(config)?;
+    let (place, copy) = as_owner(&config.state_dir, backup::of_files(&config)).await?;
+    let out = BufWriter::new(to.temporary.as_file_mut());
+    backup::write(place, &copy, out)?;
+    Ok(())
+}
+
+fn backup_summary(verified: &Backup, path: &Path) -> String {
+    format!(
+        "Wrote and verified {} (revision {}, {}).\nWarning: it contains the unencrypted PRIVATE KEY of the CA. Anyone who can read it can act as any node or admin.\nStore it on another machine. Artifacts are not included. To restore it, run: quorate restore FILE",
+        clean_path(path),
+        verified.records.revision().0,
+        count(verified.records.len(), "record", "records"),
+    )
+}
+
+pub async fn restore(console: &Console, args: &RestoreArgs) -> Outcome<Exit> {
+    let report = backup::restore(Restoring {
+        file: &args.file,
+        state_dir: &args.setup.state_dir,
+        config_dir: &args.setup.config_dir,
+        advertise: &args.advertise,
+        force: args.force,
+    })
+    .await
+    .map_err(suggest_root)?;
+    console.note(restore_summary(&report));
+    start(console, &args.setup)?;
+    Ok(Exit::Ok)
+}
+
+fn restore_summary(report: &RestoreReport) -> String {
+    let addresses = report.addresses.join(", ");
+    let mut lines = vec![
+        "Coordinator restored.".to_owned(),
+        format!(
+            "  Backup:         {}, from {}",
+            units::rfc3339(report.made_unix_ms),
+            clean(&report.host)
+        ),
+        format!("  Addresses:      {}", clean(&addresses)),
+        format!("  Configuration:  {}", report.config.display()),
+        format!("  Context:        {}", report.context.display()),
+        format!("  CA pin:         {}", report.pin),
+        format!("  Clusters:       {}", list(&report.clusters)),
+    ];
+    if let Some(owner) = &report.owner {
+        lines.push(format!(
+            "  State:          {} (owned by {owner})",
+            report.state_dir.display()
+        ));
+    }
+    for path in &report.moved {
+        lines.push(format!("  Moved aside:    {}", path.display()));
+    }
+    lines.push("Changes made after the backup are missing:".to_owned());
+    lines.push(
+        "  enroll newer nodes and create newer users again, and repeat any revocations".to_owned(),
+    );
+    lines.push(
+        "  clusters resume from what their nodes report; apply newer cluster files again"
+            .to_owned(),
+    );
+    if report.tokens > 0 {
+        lines.push(format!(
+            "  {} no longer valid",
+            count(
+                report.tokens,
+                "unused join token is",
+                "unused join tokens are"
+            )
+        ));
+    }
+    if report.operations > 0 {
+        lines.push(format!(
+            "  {} abandoned; run the commands again if needed",
+            count(report.operations, "operation was", "operations were")
+        ));
+    }
+    if !report.stopped.is_empty() {
+        lines.push(format!(
+            "  these clusters were stopped and will start unless you run `quorate cluster stop NAME` again: {}",
+            list(&report.stopped)
+        ));
+    }
+    if !report.missing.is_empty() {
+        lines.push(format!(
+            "  {} missing; upload with: quorate artifacts add",
+            count(report.missing.len(), "artifact is", "artifacts are")
+        ));
+    }
+    lines.push("Next steps:".to_owned());
+    lines.push(
+        "  Stop the old coordinator, if it still runs: systemctl disable --now quorate-coordinator"
+            .to_owned(),
+    );
+    lines.push(format!(
+        "  On nodes that know none of these addresses: quorate-agent coordinator {}",
+        clean(&report.addresses.join(" "))
+    ));
+    lines.push("  Check that the nodes connect: quorate nodes".to_owned());
+    lines.join("\n")
+}
+
+fn list(names: &[String]) -> String {
+    match names {
+        [] => "none".to_owned(),
+        names => clean(&names.join(", ")).into_owned(),
+    }
+}

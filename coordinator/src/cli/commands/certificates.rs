@@ -1,0 +1,141 @@
+//! `quorate certificates`.
+
+use super::change::Change;
+use super::{Session, resolve_cluster};
+use crate::cli::args::{
+    CertificatesArgs, CertificatesCommand, CertificatesListArgs, Format, IssuedArgs, RenewArgs,
+    SetNamesArgs, word,
+};
+use crate::cli::exit::Exit;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::paging;
+use crate::cli::render::certificates::{all_ok, table};
+use crate::cli::text::clean;
+use quorate_proto::v1::{
+    ListCertificatesRequest, Problem, RenewClusterCertificatesRequest, SetNamesRequest,
+    ShowCertificatesRequest,
+};
+
+pub async fn run(session: &Session<'_>, args: CertificatesArgs) -> Outcome<Exit> {
+    if args.command.is_some() && !args.list.is_empty() {
+        return Err(Failure::usage(
+            "the cluster and -o must follow the subcommand",
+            "for example: quorate certificates renew --cluster NAME",
+        ));
+    }
+    match args.command {
+        None => list(session, args.list).await,
+        Some(CertificatesCommand::List(args)) => list(session, args).await,
+        Some(CertificatesCommand::Renew(args)) => renew(session, args).await,
+        Some(CertificatesCommand::SetNames(args)) => set_names(session, args).await,
+        Some(CertificatesCommand::Issued(args)) => issued(session, args).await,
+    }
+}
+
+async fn list(session: &Session<'_>, args: CertificatesListArgs) -> Outcome<Exit> {
+    let (context, mut client) = session.open().await?;
+    let request = ShowCertificatesRequest {
+        cluster: args.name.or(args.cluster).unwrap_or_default(),
+        node: args.node.clone().unwrap_or_default(),
+        state: word(args.state),
+        ..ShowCertificatesRequest::default()
+    };
+    let fetch = async |page_size, page_token| {
+        let request = ShowCertificatesRequest {
+            page_size,
+            page_token,
+            ..request.clone()
+        };
+        client.show_certificates(request).await
+    };
+    let filtered = args.node.is_some() || args.state.is_some() || args.limit.limit.is_some();
+    let mut response = paging::all(&context, args.limit.limit, filtered, fetch).await?;
+    if let Some(limit) = args.limit.limit {
+        // A page holds all certificates of a node, so it can exceed the limit.
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        response.certificates.truncate(limit);
+    }
+    let format = args.output.output;
+    match args.limit.limit {
+        // An explicit limit overrides the row limit for terminals.
+        Some(_) if format == Format::Table && !response.certificates.is_empty() => {
+            let style = session.console.out_style(false);
+            session
+                .console
+                .print(&table(&response, &style, usize::MAX))?;
+        }
+        Some(_) | None => paging::show(session.console, format, filtered, &response)?,
+    }
+    Ok(Exit::of_health(all_ok(&response)))
+}
+
+async fn issued(session: &Session<'_>, args: IssuedArgs) -> Outcome<Exit> {
+    let (context, mut client) = session.open().await?;
+    let fetch = async |page_size, page_token| {
+        let request = ListCertificatesRequest {
+            identity: args.identity.clone().unwrap_or_default(),
+            state: word(args.state),
+            page_size,
+            page_token,
+        };
+        client.list_certificates(request).await
+    };
+    let filtered = args.identity.is_some() || args.state.is_some() || args.limit.limit.is_some();
+    let response = paging::all(&context, args.limit.limit, filtered, fetch).await?;
+    paging::show(session.console, args.output.output, filtered, &response)?;
+    Ok(Exit::Ok)
+}
+
+async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
+    let console = session.console;
+    let (context, mut client) = session.open().await?;
+    let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
+    let nodes = match args.nodes.as_slice() {
+        [] => "every node".to_owned(),
+        nodes => nodes.join(", "),
+    };
+    let summary = format!(
+        "This renews the certificates of {} in {}. The CAs and SANs do not change.\nNodes are renewed one at a time, and the affected components restart.",
+        clean(&nodes),
+        clean(&cluster)
+    );
+    let change = Change::new(console, &context, &client, &args.change);
+    change.present(&summary);
+    change.confirm("Renew the certificates?")?;
+    let request = RenewClusterCertificatesRequest {
+        cluster,
+        nodes: args.nodes,
+    };
+    let renew = async || client.renew_cluster_certificates(request.clone()).await;
+    change.run_when_idle(renew).await
+}
+
+async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
+    if let Some(both) = args.add.iter().find(|name| args.drop.contains(name)) {
+        let what = format!("{} is given to both --add and --drop", clean(both));
+        let problem = Problem::new("names-unclear", what);
+        return Err(Failure::new(Exit::Usage, problem));
+    }
+    let console = session.console;
+    let (context, mut client) = session.open().await?;
+    let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
+    let mut summary = format!(
+        "This reissues the serving certificates of {}, one node at a time:\n",
+        clean(&cluster)
+    );
+    for (mark, names) in [("+", &args.add), ("-", &args.drop)] {
+        for name in names {
+            summary.push_str(&format!("  {mark} {}\n", clean(name)));
+        }
+    }
+    let change = Change::new(console, &context, &client, &args.change);
+    change.present(&summary);
+    change.confirm("Change the SANs?")?;
+    let request = SetNamesRequest {
+        cluster,
+        add: args.add,
+        drop: args.drop,
+    };
+    let set_names = async || client.set_names(request.clone()).await;
+    change.run_when_idle(set_names).await
+}

@@ -1,0 +1,60 @@
+//! `quorate drill`.
+
+use super::change::Change;
+use super::{Session, resolve_cluster};
+use crate::cli::args::{DrillArgs, DrillCommand};
+use crate::cli::connect::{LONG, SHORT, call};
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::output::show;
+use crate::cli::text::{clean, units};
+use quorate_proto::v1::{DrillPart, DrillRequest, ListOperationsRequest};
+use std::time::Duration;
+
+pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> {
+    let (part, subject, time, args) = match command {
+        DrillCommand::ControlPlane { node, down, drill } => {
+            (DrillPart::ControlPlane, node, down.time, drill)
+        }
+        DrillCommand::LoadBalancer { node, down, drill } => {
+            (DrillPart::LoadBalancer, node, down.time, drill)
+        }
+        DrillCommand::Node { node, down, drill } => (DrillPart::Node, Some(node), down.time, drill),
+        DrillCommand::Pod { pod, drill } => (DrillPart::Pod, Some(pod), Duration::ZERO, drill),
+    };
+    let request = DrillRequest {
+        part: part as i32,
+        subject: subject.unwrap_or_default(),
+        seconds: units::seconds(time),
+        accept_downtime: args.accept_downtime,
+        ..DrillRequest::default()
+    };
+    drill(session, request, args).await
+}
+
+async fn drill(session: &Session<'_>, mut request: DrillRequest, args: DrillArgs) -> Outcome<Exit> {
+    let console = session.console;
+    let (context, mut client) = session.open().await?;
+    request.cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
+    let plan = call(&context, LONG, client.plan_drill(request.clone())).await?;
+    let mut change = Change::new(console, &context, &client, &args.change);
+    let dry_run = args.dry_run.then_some(args.output);
+    if let Some(exit) = change.present_plan(&plan, &plan.refusals, dry_run)? {
+        return Ok(exit);
+    }
+    // Use the node that was shown, even if the etcd leader has changed since.
+    request.subject.clone_from(&plan.subject);
+    change.confirm(&format!("Start the drill on {}?", clean(&plan.subject)))?;
+    let response = change.start(LONG, client.run_drill(request)).await?;
+    let id = response.operation.clone();
+    let exit = change.follow(response).await?;
+    if !args.change.no_wait && matches!(exit, Exit::Ok | Exit::Failure) {
+        let list = client.list_operations(ListOperationsRequest {});
+        let list = call(&context, SHORT, list).await?;
+        let operation = list.operations.into_iter().find(|it| it.id == id);
+        if let Some(measured) = operation.and_then(|it| it.measured) {
+            show(console, args.output, &measured)?;
+        }
+    }
+    Ok(exit)
+}

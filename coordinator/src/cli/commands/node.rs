@@ -1,0 +1,92 @@
+//! `quorate nodes` and `quorate node`.
+
+use super::{Session, removal};
+use crate::cli::args::{Format, NodeCommand, NodeState, NodesArgs, word};
+use crate::cli::confirm;
+use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::context::Context;
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+
+use crate::cli::paging;
+use crate::cli::render::MAX_ROWS;
+use crate::cli::text::clean;
+use quorate_proto::v1::{ListNodesRequest, ListNodesResponse, NodeInfo, RevokeNodeRequest};
+
+pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
+    let (context, client) = session.open().await?;
+    let request = ListNodesRequest {
+        cluster: args.cluster.unwrap_or_default(),
+        role: word(args.role),
+        state: word(args.state),
+        name: args.name.unwrap_or_default(),
+        ..ListNodesRequest::default()
+    };
+    let format = args.output.output;
+    let on_terminal = session.console.out_style(false).is_terminal() && format == Format::Table;
+    let limit = args.limit.limit.or(on_terminal.then_some(MAX_ROWS as u32));
+    let filtered = args.limit.limit.is_some() || request != ListNodesRequest::default();
+    let mut response = nodes(&context, &client, &request, limit, filtered).await?;
+    if !response.next_page_token.is_empty() && args.limit.limit.is_none() && args.state.is_none() {
+        let lost = ListNodesRequest {
+            state: word(Some(NodeState::Lost)),
+            ..request
+        };
+        response = prioritize(
+            nodes(&context, &client, &lost, limit, true).await?,
+            response,
+        );
+    }
+    paging::show(session.console, format, filtered, &response)?;
+    Ok(Exit::Ok)
+}
+
+async fn nodes(
+    context: &Context,
+    client: &Client,
+    request: &ListNodesRequest,
+    limit: Option<u32>,
+    filtered: bool,
+) -> Outcome<ListNodesResponse> {
+    let fetch = async |page_size, page_token| {
+        let request = ListNodesRequest {
+            page_size,
+            page_token,
+            ..request.clone()
+        };
+        client.clone().list_nodes(request).await
+    };
+    paging::all(context, limit, filtered, fetch).await
+}
+
+/// Moves the urgent nodes to the front, keeping the length of the list.
+fn prioritize(urgent: ListNodesResponse, mut all: ListNodesResponse) -> ListNodesResponse {
+    let room = all.nodes.len();
+    let is_urgent = |node: &NodeInfo| urgent.nodes.iter().any(|one| one.id == node.id);
+    all.nodes.retain(|node| !is_urgent(node));
+    all.nodes.splice(..0, urgent.nodes);
+    all.nodes.truncate(room);
+    all
+}
+
+pub async fn run(session: &Session<'_>, command: NodeCommand) -> Outcome<Exit> {
+    match command {
+        NodeCommand::Remove(args) => removal::remove(session, args).await,
+        NodeCommand::Replace(args) => removal::replace(session, args).await,
+        NodeCommand::Revoke { name, yes } => revoke(session, name, yes).await,
+    }
+}
+
+async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit> {
+    let warning = format!(
+        "This revokes the agent certificate of {}. The node cannot be managed until it enrolls again.\nIts workloads and its cluster membership do not change.",
+        clean(&name)
+    );
+    confirm::typed(session.console, &warning, &name, yes)?;
+    let (context, mut client) = session.open().await?;
+    let request = RevokeNodeRequest { name: name.clone() };
+    call(&context, SHORT, client.revoke_node(request)).await?;
+    let name = clean(&name);
+    session.console.note(format!("node {name} revoked"));
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,75 @@
+//! `quorate operation`.
+
+use super::{Session, explain_version};
+use crate::cli::args::OperationCommand;
+use crate::cli::connect::{SHORT, call};
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::output::show;
+use crate::cli::render::operations::is_finished;
+use crate::cli::text::clean;
+use crate::cli::watch::{self, Watcher};
+use quorate_proto::v1::{CancelOperationRequest, ListOperationsRequest, ShowOperationRequest};
+
+pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Exit> {
+    let (context, mut client) = session.open().await?;
+    let follow = |client, id, args, detach| {
+        let follow = Watcher {
+            console: session.console,
+            context: &context,
+            client,
+            id,
+            args,
+            detach,
+        };
+        follow.until_finished()
+    };
+    match command {
+        OperationCommand::List(output) => {
+            let request = ListOperationsRequest {};
+            let response = call(&context, SHORT, client.list_operations(request)).await?;
+            show(session.console, output.output, &response)?;
+            Ok(Exit::Ok)
+        }
+        OperationCommand::Show { id, output } => {
+            let response = client.show_operation(ShowOperationRequest { id });
+            let response = call(&context, SHORT, response).await;
+            let response =
+                response.map_err(|failure| explain_version(failure, "operation show"))?;
+            show(session.console, output.output, &response)?;
+            Ok(Exit::Ok)
+        }
+        OperationCommand::Watch { id, watch } => {
+            follow(client, id, watch, watch::interrupt()).await
+        }
+        OperationCommand::Cancel { id, watch } => {
+            let detach = watch::interrupt();
+            let request = CancelOperationRequest { id: id.clone() };
+            let response = call(&context, SHORT, client.cancel_operation(request)).await?;
+            if response.operation.as_ref().is_some_and(is_finished) {
+                let line = format!("{} has already finished; nothing was changed", clean(&id));
+                session.console.note(line);
+            } else {
+                session.console.note(cancelling(&id, &response.finishing));
+            }
+            // Cancelling succeeds once the operation has finished, whatever its outcome.
+            let exit = follow(client, id, watch, detach).await?;
+            let detached = exit == Exit::StillRunning;
+            Ok(if detached { exit } else { Exit::Ok })
+        }
+    }
+}
+
+fn cancelling(id: &str, finishing: &[String]) -> String {
+    let mut text = format!(
+        "Cancelling {}: waits and retries stop, and no further step starts.",
+        clean(id)
+    );
+    if !finishing.is_empty() {
+        text.push_str("\nThese steps cannot be interrupted and will finish first:");
+    }
+    for line in finishing {
+        text.push_str(&format!("\n  {}", clean(line)));
+    }
+    text
+}

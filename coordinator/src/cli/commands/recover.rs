@@ -1,0 +1,57 @@
+//! `quorate recover`.
+
+use super::Session;
+use super::change::Change;
+use crate::cli::args::RecoverArgs;
+use crate::cli::connect::{LONG, call};
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::text::clean;
+use crate::cli::text::units::rfc3339;
+
+use quorate_proto::v1::RecoveryRequest;
+
+pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
+    let console = session.console;
+    let mut request = RecoveryRequest {
+        cluster: args.cluster,
+        from_member: args.from_member.unwrap_or_default(),
+        without: args.without,
+        snapshot: args.snapshot.unwrap_or_default(),
+    };
+    let (context, mut client) = session.open().await?;
+    let plan = call(&context, LONG, client.plan_recovery(request.clone())).await?;
+    let change = Change::new(console, &context, &client, &args.plan.change);
+    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
+        return Ok(exit);
+    }
+    let warning = match &plan.snapshot {
+        Some(snapshot) => format!(
+            "This restores {} to its state at {}. All later writes are lost.",
+            clean(&plan.cluster),
+            rfc3339(snapshot.taken_unix_ms)
+        ),
+        None => format!(
+            "This rebuilds etcd of {} from {} alone. Writes that it has not applied are lost.",
+            clean(&plan.cluster),
+            clean(&plan.source)
+        ),
+    };
+    change.confirm_typed(&warning, &plan.cluster)?;
+    // Use the member that was confirmed, even if another one is ahead by now.
+    request.from_member.clone_from(&plan.source);
+    let exit = change.run(client.recover(request)).await?;
+    if exit == Exit::Ok && !args.plan.change.no_wait && !plan.lost.is_empty() {
+        console.note(format!(
+            "Next: replace {} with new nodes in the cluster file, then apply it.",
+            clean(&plan.lost.join(", "))
+        ));
+        if plan.kubernetes {
+            console.note(format!(
+                "Also delete their Node objects: kubectl delete node {}",
+                clean(&plan.lost.join(" "))
+            ));
+        }
+    }
+    Ok(exit)
+}

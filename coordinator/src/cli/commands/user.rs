@@ -1,0 +1,93 @@
+//! `quorate user` and `quorate audit`. A new user's private key never leaves this machine.
+
+use super::Session;
+use crate::cli::args::{AuditArgs, UserCommand, UserRole, word};
+use crate::cli::connect::{SHORT, call};
+use crate::cli::context::Context;
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::output::show;
+use crate::cli::text::{clean, clean_path, units};
+use crate::cli::{confirm, files};
+use quorate_pki::KeyRequest;
+use quorate_proto::v1::{CreateUserRequest, ListAuditRequest, Problem, RevokeUserRequest};
+use std::path::Path;
+use std::time::Duration;
+
+pub async fn run(session: &Session<'_>, command: UserCommand) -> Outcome<Exit> {
+    match command {
+        UserCommand::Create {
+            name,
+            role,
+            ttl,
+            output,
+            force,
+        } => {
+            // Check first, so that no certificate is issued that cannot be saved.
+            if output.exists() && !force {
+                return Err(files::exists(&output).into());
+            }
+            create(session, &name, role, ttl, &output, force).await
+        }
+        UserCommand::Revoke { name, yes } => revoke(session, name, yes).await,
+    }
+}
+
+async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit> {
+    let warning = format!("This revokes all certificates of {}.", clean(&name));
+    confirm::typed(session.console, &warning, &name, yes)?;
+    let (context, mut client) = session.open().await?;
+    let request = RevokeUserRequest { name: name.clone() };
+    call(&context, SHORT, client.revoke_user(request)).await?;
+    let name = clean(&name);
+    session.console.note(format!("user {name} revoked"));
+    Ok(Exit::Ok)
+}
+
+async fn create(
+    session: &Session<'_>,
+    name: &str,
+    role: UserRole,
+    ttl: Duration,
+    output: &Path,
+    force: bool,
+) -> Outcome<Exit> {
+    let (context, mut client) = session.open().await?;
+    let key = make_key()?;
+    let role = word(Some(role));
+    let request = CreateUserRequest {
+        name: name.to_owned(),
+        role: role.clone(),
+        csr_pem: key.csr_pem.clone(),
+        validity_seconds: units::seconds(ttl),
+    };
+    let response = call(&context, SHORT, client.create_user(request)).await?;
+    let created = Context {
+        name: name.to_owned(),
+        server: context.server.clone(),
+        ca_pem: response.ca_bundle_pem,
+        cert_pem: response.certificate_pem,
+        key_pem: key.key_pem,
+    };
+    files::write_private(output, created.to_file_text().as_bytes(), force)?;
+
+    session.console.note(format!(
+        "User {} created with role {role}, valid for {}.\nUse it with `quorate --context {} status`, or save it as ~/.config/quorate/context.yaml.",
+        clean(name),
+        units::duration(ttl),
+        clean_path(output),
+    ));
+    Ok(Exit::Ok)
+}
+
+pub fn make_key() -> Result<KeyRequest, Problem> {
+    KeyRequest::generate().map_err(|error| Problem::new("key-failed", error.to_string()))
+}
+
+pub async fn audit(session: &Session<'_>, args: AuditArgs) -> Outcome<Exit> {
+    let (context, mut client) = session.open().await?;
+    let request = ListAuditRequest { limit: args.limit };
+    let response = call(&context, SHORT, client.list_audit(request)).await?;
+    show(session.console, args.output.output, &response)?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,129 @@
+//! Fetches and joins paged responses.
+
+use super::args::Format;
+use super::connect::{SHORT, call};
+use super::console::Console;
+use super::context::Context;
+use super::failure::Outcome;
+use super::output;
+use super::render::Show;
+use quorate_proto::v1::{
+    ListCertificatesResponse, ListNodesResponse, ListTokensResponse, Problem,
+    ShowCertificatesResponse, StatusResponse,
+};
+use tonic::{Response, Status};
+
+pub trait Paged {
+    /// The token of the next page. Empty on the last page.
+    fn next(&self) -> &str;
+
+    /// Appends the next page.
+    fn join(&mut self, next: Self);
+
+    fn count(&self) -> usize;
+
+    /// Whether the coordinator applied the filters. An older one ignores them and the page size.
+    fn is_filtered(&self) -> bool;
+}
+
+/// Fetches pages until the last one or until `limit`. `filtered` says whether the user set a filter or a limit.
+/// `fetch` takes the page size and token.
+pub async fn all<T: Paged>(
+    context: &Context,
+    limit: Option<u32>,
+    filtered: bool,
+    mut fetch: impl AsyncFnMut(u32, String) -> Result<Response<T>, Status>,
+) -> Outcome<T> {
+    // The coordinator caps the page size. A size of 0 would turn paging off.
+    let mut remaining = limit.unwrap_or(u32::MAX);
+    let mut response = call(context, SHORT, fetch(remaining, String::new())).await?;
+    if filtered && !response.is_filtered() {
+        return Err(outdated_coordinator().into());
+    }
+    while !response.next().is_empty() {
+        if let Some(limit) = limit {
+            remaining = limit.saturating_sub(u32::try_from(response.count()).unwrap_or(u32::MAX));
+        }
+        if remaining == 0 {
+            break;
+        }
+        let token = response.next().to_owned();
+        response.join(call(context, SHORT, fetch(remaining, token)).await?);
+    }
+    Ok(response)
+}
+
+/// Prints a list. An empty filtered list must not read as if nothing existed at all.
+pub fn show<T: Paged + Show>(
+    console: &Console,
+    format: Format,
+    filtered: bool,
+    response: &T,
+) -> Outcome<()> {
+    if filtered && response.count() == 0 && matches!(format, Format::Table | Format::Wide) {
+        return console.print("No matching resources found.\n");
+    }
+    output::show(console, format, response)
+}
+
+fn outdated_coordinator() -> Problem {
+    Problem::new("version-mismatch", "the coordinator does not support filters or limits")
+        .because("the coordinator is older than this client")
+        .next("install the same quorate version on both sides, or omit the name, --node, --role, --state and --limit")
+}
+
+macro_rules! list {
+    ($response:ty, $items:ident, $is_filtered:expr) => {
+        impl Paged for $response {
+            fn next(&self) -> &str {
+                &self.next_page_token
+            }
+
+            fn join(&mut self, next: Self) {
+                self.$items.extend(next.$items);
+                self.next_page_token = next.next_page_token;
+            }
+
+            fn count(&self) -> usize {
+                self.$items.len()
+            }
+
+            fn is_filtered(&self) -> bool {
+                let is_filtered: fn(&$response) -> bool = $is_filtered;
+                is_filtered(self)
+            }
+        }
+    };
+}
+
+// Joining keeps the counts of the first page.
+list!(ListNodesResponse, nodes, |it| it.counts.is_some());
+list!(ListTokensResponse, tokens, |it| it.chosen);
+list!(ListCertificatesResponse, certificates, |it| it.chosen);
+list!(ShowCertificatesResponse, certificates, |it| it.chosen);
+
+impl Paged for StatusResponse {
+    fn next(&self) -> &str {
+        &self.next_page_token
+    }
+
+    /// The nodes of one cluster can span several pages.
+    fn join(&mut self, next: Self) {
+        for cluster in next.clusters {
+            match self.clusters.last_mut() {
+                Some(last) if last.name == cluster.name => last.nodes.extend(cluster.nodes),
+                Some(_) | None => self.clusters.push(cluster),
+            }
+        }
+        self.next_page_token = next.next_page_token;
+    }
+
+    fn count(&self) -> usize {
+        self.clusters.iter().map(|it| it.nodes.len()).sum()
+    }
+
+    /// Every coordinator version filters by cluster name.
+    fn is_filtered(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,33 @@
+//! The plans of `quorate cluster stop`, `start` and `forget`.
+
+use super::Show;
+use super::plan::{Outline, nodes};
+use crate::cli::text::{Style, Tone, clean};
+use quorate_proto::v1::PlanPowerResponse;
+
+impl Show for PlanPowerResponse {
+    fn table(&self, style: &Style) -> String {
+        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
+        if self.nothing_to_do {
+            let state = if self.on { "running" } else { "stopped" };
+            return format!("{cluster} is already {state}.\n");
+        }
+        let verb = match (self.forget, self.on) {
+            (true, _) => "forget",
+            (false, true) => "start",
+            (false, false) => "stop",
+        };
+        Outline {
+            heading: format!("Plan to {verb} {cluster} (revision {})\n", self.revision),
+            stages: &self.stages,
+            warnings: &self.warnings,
+            refusals: &self.refusals,
+            ..Outline::default()
+        }
+        .text(style)
+    }
+
+    fn names(&self) -> Vec<String> {
+        nodes(&self.stages)
+    }
+}
