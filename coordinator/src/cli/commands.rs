@@ -84,10 +84,8 @@ async fn download(
     let stalled = |_| Problem::new("timeout-coordinator", "the download stalled for 60 s");
     loop {
         let next = timeout(STALL_TIMEOUT, chunks.message()).await;
-        let Some(chunk) = next
-            .map_err(stalled)?
-            .map_err(|it| Failure::from_status(&it))?
-        else {
+        let next = next.map_err(stalled)?;
+        let Some(chunk) = next.map_err(|it| Failure::from_status(&it))? else {
             return Ok(());
         };
         inspect(&chunk.data);
@@ -102,6 +100,6 @@ fn explain_version(failure: Failure, command: &str) -> Failure {
     }
     let what = format!("the coordinator is too old for `quorate {command}`");
     Problem::new("coordinator-too-old", what)
-        .next("upgrade the quorate-coordinator package on the coordinator's machine")
+        .next("upgrade the quorate-coordinator package on the coordinator host")
         .into()
 }

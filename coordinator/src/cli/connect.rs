@@ -4,7 +4,6 @@ mod cause;
 
 use super::context::Context;
 use super::exit::Exit;
-
 use super::failure::{Failure, Outcome};
 use crate::clock;
 use hyper_util::rt::TokioIo;

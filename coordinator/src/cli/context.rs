@@ -2,7 +2,6 @@
 
 use super::failure::Outcome;
 use super::files;
-
 use super::text::{clean, units};
 use crate::clock;
 use quorate_pki::{Identity, TlsMaterial};

@@ -200,7 +200,9 @@ fn next_commands(operation: &OperationInfo) -> String {
     let node = problem.and_then(|it| it.r#where.split(", ").find(|name| !name.is_empty()));
     let (id, cluster) = (clean(&operation.id), clean(&operation.cluster));
     format!(
-        "Steps and failed attempts: quorate operation show {id}\nNode logs:                 quorate logs {} [COMPONENT]\nCluster status:            quorate status {cluster}; quorate check {cluster}",
+        "Steps and failed attempts: quorate operation show {id}\n\
+         Node logs:                 quorate logs {} [COMPONENT]\n\
+         Cluster status:            quorate status {cluster}; quorate check {cluster}",
         clean(node.unwrap_or("NODE"))
     )
 }

@@ -2,7 +2,6 @@
 
 use crate::cli::text::units::parse_duration;
 use clap::{Args, ValueEnum};
-
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -134,7 +134,7 @@ fn up_to_date<'a>(stored: &'a [ArtifactRef], adding: &BTreeSet<&str>) -> BTreeSe
 #[derive(Debug, PartialEq, Eq)]
 struct Candidate {
     path: PathBuf,
-    /// Named on the command line, not found in a folder.
+    /// Whether the user named the file itself, not its directory.
     named: bool,
 }
 

@@ -17,6 +17,11 @@ use quorate_proto::v1::BackupRequest;
 use std::io::BufWriter;
 use std::path::Path;
 
+const MISSING_CHANGES: &str = "\
+Changes made after the backup are missing:
+  enroll newer nodes and create newer users again, and repeat any revocations
+  clusters resume from what their nodes report; apply newer cluster files again";
+
 pub async fn backup(session: &Session<'_>, args: &BackupArgs) -> Outcome<Exit> {
     let mut file = PrivateFile::create(&args.file, args.force)?;
     match args.offline {
@@ -46,7 +51,9 @@ async fn from_files(config: &Path, to: &mut PrivateFile) -> Outcome<()> {
 
 fn backup_summary(verified: &Backup, path: &Path) -> String {
     format!(
-        "Wrote and verified {} (revision {}, {}).\nWarning: it contains the unencrypted PRIVATE KEY of the CA. Anyone who can read it can act as any node or admin.\nStore it on another machine. Artifacts are not included. To restore it, run: quorate restore FILE",
+        "Wrote and verified {} (revision {}, {}).\n\
+         Warning: it contains the unencrypted PRIVATE KEY of the CA. Anyone who can read it can act as any node or admin.\n\
+         Store it on another machine. Artifacts are not included. To restore it, run: quorate restore FILE",
         clean_path(path),
         verified.records.revision().0,
         count(verified.records.len(), "record", "records"),
@@ -92,22 +99,11 @@ fn restore_summary(report: &RestoreReport) -> String {
     for path in &report.moved {
         lines.push(format!("  Moved aside:    {}", path.display()));
     }
-    lines.push("Changes made after the backup are missing:".to_owned());
-    lines.push(
-        "  enroll newer nodes and create newer users again, and repeat any revocations".to_owned(),
-    );
-    lines.push(
-        "  clusters resume from what their nodes report; apply newer cluster files again"
-            .to_owned(),
-    );
+    lines.push(MISSING_CHANGES.to_owned());
     if report.tokens > 0 {
         lines.push(format!(
             "  {} no longer valid",
-            count(
-                report.tokens,
-                "unused join token is",
-                "unused join tokens are"
-            )
+            count(report.tokens, "open join token is", "open join tokens are")
         ));
     }
     if report.operations > 0 {
@@ -128,16 +124,13 @@ fn restore_summary(report: &RestoreReport) -> String {
             count(report.missing.len(), "artifact is", "artifacts are")
         ));
     }
-    lines.push("Next steps:".to_owned());
-    lines.push(
-        "  Stop the old coordinator, if it still runs: systemctl disable --now quorate-coordinator"
-            .to_owned(),
-    );
     lines.push(format!(
-        "  On nodes that know none of these addresses: quorate-agent coordinator {}",
+        "Next steps:\n\
+         \x20 Stop the old coordinator, if it still runs:  systemctl disable --now quorate-coordinator\n\
+         \x20 On nodes that know none of these addresses:  quorate-agent coordinator {}\n\
+         \x20 Check that the nodes connect:                quorate nodes",
         clean(&report.addresses.join(" "))
     ));
-    lines.push("  Check that the nodes connect: quorate nodes".to_owned());
     lines.join("\n")
 }
 

@@ -95,7 +95,8 @@ async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
         nodes => nodes.join(", "),
     };
     let summary = format!(
-        "This renews the certificates of {} in {}. The CAs and SANs do not change.\nNodes are renewed one at a time, and the affected components restart.",
+        "This renews the certificates of {} in {}. The CAs and SANs do not change.\n\
+         Nodes are renewed one at a time, and the affected components restart.",
         clean(&nodes),
         clean(&cluster)
     );

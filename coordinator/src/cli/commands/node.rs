@@ -7,7 +7,6 @@ use crate::cli::connect::{Client, SHORT, call};
 use crate::cli::context::Context;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-
 use crate::cli::paging;
 use crate::cli::render::MAX_ROWS;
 use crate::cli::text::clean;
@@ -79,7 +78,8 @@ pub async fn run(session: &Session<'_>, command: NodeCommand) -> Outcome<Exit> {
 
 async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit> {
     let warning = format!(
-        "This revokes the agent certificate of {}. The node cannot be managed until it enrolls again.\nIts workloads and its cluster membership do not change.",
+        "This revokes the agent certificate of {}. The node cannot be managed until it enrolls again.\n\
+         Its workloads and its cluster membership do not change.",
         clean(&name)
     );
     confirm::typed(session.console, &warning, &name, yes)?;

@@ -8,7 +8,6 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::text::clean;
 use crate::cli::text::units::rfc3339;
-
 use quorate_proto::v1::RecoveryRequest;
 
 pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {

@@ -83,7 +83,8 @@ async fn export(
     let path = clean_path(file.path());
     file.commit()?;
     console.note(format!(
-        "Wrote and verified {path} ({} from {}, revision {}).\nWarning: it contains every secret of the cluster.",
+        "Wrote and verified {path} ({} from {}, revision {}).\n\
+         Warning: it contains every secret of the cluster.",
         bytes(info.bytes),
         clean(&line.cluster),
         info.revision,

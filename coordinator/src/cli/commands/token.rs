@@ -63,7 +63,8 @@ async fn create(session: &Session<'_>, node: Option<String>, ttl: Duration) -> O
         clean(&response.token)
     ))?;
     console.note(format!(
-        "Token {} can be used once and expires in {} ({}).\nTo check that the node enrolled, run: quorate nodes",
+        "Token {} can be used once and expires in {} ({}).\n\
+         To check that the node enrolled, run: quorate nodes",
         clean(&response.id),
         duration(ttl),
         rfc3339(ms(response.expires_unix))

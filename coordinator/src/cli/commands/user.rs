@@ -70,9 +70,9 @@ async fn create(
         key_pem: key.key_pem,
     };
     files::write_private(output, created.to_file_text().as_bytes(), force)?;
-
     session.console.note(format!(
-        "User {} created with role {role}, valid for {}.\nUse it with `quorate --context {} status`, or save it as ~/.config/quorate/context.yaml.",
+        "User {} created with role {role}, valid for {}.\n\
+         Use it with `quorate --context {} status`, or save it as ~/.config/quorate/context.yaml.",
         clean(name),
         units::duration(ttl),
         clean_path(output),

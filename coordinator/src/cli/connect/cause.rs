@@ -245,9 +245,9 @@ mod tests {
         ] {
             let outer = Outer(error);
             assert_eq!(classify(&outer), want);
-            let shown = problem(&want, "c.example:7443");
-            assert!(!shown.next.is_empty(), "{shown}");
-            assert_eq!(shown.r#where, "c.example:7443");
+            let problem = problem(&want, "c.example:7443");
+            assert!(!problem.next.is_empty(), "{problem}");
+            assert_eq!(problem.r#where, "c.example:7443");
         }
     }
 

@@ -48,13 +48,13 @@ impl Show for ShowCertificatesResponse {
 /// If there are more than `rows` certificates, shows those that are not ok or expire first.
 pub fn table(response: &ShowCertificatesResponse, style: &Style, rows: usize) -> String {
     let mut table = Table::new(COLUMNS);
-    let mut shown: Vec<&NodeCertificate> = response.certificates.iter().collect();
-    let hidden = shown.len().saturating_sub(rows);
+    let mut visible: Vec<&NodeCertificate> = response.certificates.iter().collect();
+    let hidden = visible.len().saturating_sub(rows);
     if hidden > 0 {
-        shown.sort_by_key(|one| (is_ok(one), expiry(one)));
-        shown.truncate(rows);
+        visible.sort_by_key(|one| (is_ok(one), expiry(one)));
+        visible.truncate(rows);
     }
-    for one in shown {
+    for one in visible {
         table.row(row(one, style));
     }
     let mut out = table.render_or("No certificates have been reported by any node.", style);
@@ -182,9 +182,9 @@ fn summary(all: &[NodeCertificate], style: &Style) -> String {
         Some(end) => format!("; earliest expiry: {}", rfc3339(ms(end))),
         None => String::new(),
     };
-    let (mark, needs) = match bad {
+    let (mark, status) = match bad {
         0 => (style.symbol(Tone::Good), "all ok".to_owned()),
         bad => (style.symbol(Tone::Bad), format!("{bad} not ok")),
     };
-    format!("\n{mark} {total}, {needs}{first}\n")
+    format!("\n{mark} {total}, {status}{first}\n")
 }

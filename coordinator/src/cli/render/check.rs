@@ -59,17 +59,17 @@ fn categories(lines: &[CheckLine]) -> Vec<&str> {
 fn section(lines: &[&CheckLine], style: &Style) -> String {
     let nodes: BTreeSet<&str> = lines.iter().map(|line| line.node.as_str()).collect();
     let short = nodes.len() > MAX_ROWS && style.is_terminal() && !style.wide;
-    let shown = lines
+    let visible = lines
         .iter()
         .filter(|it| !short || severity(it) != Severity::Ok);
-    let mut shown: Vec<String> = shown.map(|line| check_line(line, style)).collect();
-    let (mark, passed) = (style.symbol(Tone::Good), lines.len() - shown.len());
+    let mut visible: Vec<String> = visible.map(|line| check_line(line, style)).collect();
+    let (mark, passed) = (style.symbol(Tone::Good), lines.len() - visible.len());
     if passed > 0 {
-        shown.push(format!(
+        visible.push(format!(
             "  {mark} {passed} passed (use -o wide to list all)\n"
         ));
     }
-    shown.concat()
+    visible.concat()
 }
 
 fn check_line(line: &CheckLine, style: &Style) -> String {
@@ -134,14 +134,14 @@ mod tests {
         let response = CheckResponse {
             lines: (0..100).map(line).collect(),
         };
-        let shown = |wide| {
+        let visible = |wide| {
             response.table(&Style {
                 width: Some(80),
                 wide,
                 ..Style::default()
             })
         };
-        assert!(shown(false).starts_with("node\n  × w7  Agent\n  ✓ 99 passed"));
-        assert!(shown(true).contains("✓ w99  Agent"));
+        assert!(visible(false).starts_with("node\n  × w7  Agent\n  ✓ 99 passed"));
+        assert!(visible(true).contains("✓ w99  Agent"));
     }
 }

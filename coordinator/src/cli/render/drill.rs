@@ -41,7 +41,9 @@ impl Show for Measured {
         // Only a pod drill makes no writes.
         if self.writes == 0 {
             return format!(
-                "Replacement ready after:  {}: {}\nTime with no ready pod:   {}\nVolumes lost:             {lost} of {}\n",
+                "Replacement ready after:  {}: {}\n\
+                 Time with no ready pod:   {}\n\
+                 Volumes lost:             {lost} of {}\n",
                 seconds(self.away_ms),
                 clean(&self.detail),
                 seconds(self.longest_gap_ms),
@@ -53,7 +55,11 @@ impl Show for Measured {
             false => format!(", last error: {}", clean(&self.detail)),
         };
         format!(
-            "Longest client outage:     {}\nComponent downtime:        {}\nWrites acknowledged:       {}\nWrites failed:             {}{why}\nAcknowledged writes lost:  {lost}\n",
+            "Longest client outage:     {}\n\
+             Component downtime:        {}\n\
+             Writes acknowledged:       {}\n\
+             Writes failed:             {}{why}\n\
+             Acknowledged writes lost:  {lost}\n",
             seconds(self.longest_gap_ms),
             seconds(self.away_ms),
             self.writes,

@@ -43,15 +43,15 @@ pub fn is_in_sync(response: &ShowEndpointResponse) -> bool {
 
 /// What `endpoint repair` would fix: drifted references, and certificates that lack SANs.
 pub fn drift(response: &ShowEndpointResponse, style: &Style) -> String {
-    let stray = response.carriers.iter().filter(|one| one.state == "stray");
-    let lacking = response
+    let drifted = response.carriers.iter().filter(|one| one.state == "stray");
+    let incomplete = response
         .members
         .iter()
         .filter(|one| one.known && !one.missing.is_empty());
     let mut out = String::new();
-    let drift: Vec<EndpointCarrier> = stray.cloned().collect();
-    out.push_str(&reference_table(&drift, style));
-    for member in lacking {
+    let drifted: Vec<EndpointCarrier> = drifted.cloned().collect();
+    out.push_str(&reference_table(&drifted, style));
+    for member in incomplete {
         let missing = member.missing.join(", ");
         out.push_str(&format!(
             "the certificate of {} is missing the SANs {}\n",
@@ -70,9 +70,9 @@ pub fn drift(response: &ShowEndpointResponse, style: &Style) -> String {
 }
 
 /// Lists the good states, so that an unknown state from a newer coordinator does not pass.
-fn is_current(carrier: &EndpointCarrier) -> bool {
+fn is_current(reference: &EndpointCarrier) -> bool {
     matches!(
-        carrier.state.as_str(),
+        reference.state.as_str(),
         "in-line" | "local" | "earlier" | "outside"
     )
 }
@@ -81,8 +81,8 @@ fn has_all_sans(member: &MemberNames) -> bool {
     member.known && member.missing.is_empty()
 }
 
-fn node(carrier: &EndpointCarrier) -> &str {
-    match carrier.node.as_str() {
+fn node(reference: &EndpointCarrier) -> &str {
+    match reference.node.as_str() {
         "" => NO_NODE,
         name => name,
     }
@@ -91,7 +91,7 @@ fn node(carrier: &EndpointCarrier) -> &str {
 fn served_by(word: &str) -> String {
     match word {
         "" => String::new(),
-        "first-member" => ", served by the first member".to_owned(),
+        "first-member" => ", served by the first node".to_owned(),
         "managed" => ", served by managed load balancers".to_owned(),
         "external" => ", managed externally".to_owned(),
         other => format!(", served by {}", clean(other)),
@@ -195,10 +195,10 @@ fn manual_steps(all: &[EndpointCarrier], style: &Style) -> String {
             continue;
         }
         let mark = style.symbol(Tone::Warn);
-        let (place, value) = (clean(&one.place), clean(&one.value));
+        let (location, value) = (clean(&one.place), clean(&one.value));
         let next = style.paint(Tone::Dim, "next: ");
         out.push_str(&format!(
-            "{mark} {}  {place}: {value}\n    {next}{}\n",
+            "{mark} {}  {location}: {value}\n    {next}{}\n",
             clean(&nodes),
             one_line(&one.next)
         ));
@@ -221,14 +221,14 @@ fn summary(response: &ShowEndpointResponse, style: &Style) -> String {
         .iter()
         .map(|(state, number)| format!("{number} {}", clean(state)))
         .collect();
-    let lacking = response
+    let incomplete = response
         .members
         .iter()
         .filter(|one| !has_all_sans(one))
         .count();
-    if lacking > 0 {
+    if incomplete > 0 {
         parts.push(format!(
-            "{lacking} of {} with missing or unknown SANs",
+            "{incomplete} of {} with missing or unknown SANs",
             count(response.members.len(), "certificate", "certificates")
         ));
     }

@@ -1,7 +1,6 @@
 //! `quorate operation list`, and the result line of a finished operation.
 
 use super::Show;
-
 use crate::cli::failure::problem_lines;
 use crate::cli::text::units::{duration, elapsed, relative, rfc3339};
 use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};

@@ -13,9 +13,9 @@ use quorate_proto::v1::{
 };
 
 /// The number of certificates to show without `-o wide`.
-const CERTIFICATES_SHOWN: usize = 5;
+const MAX_CERTIFICATES: usize = 5;
 /// The number of waits to show without `-o wide`. A large cluster can have one per node.
-const WAITS_SHOWN: usize = 10;
+const MAX_WAITS: usize = 10;
 /// A certificate that expires within this time is highlighted.
 const SOON_MS: i64 = 7 * 24 * 3600 * 1000;
 
@@ -95,7 +95,7 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
     if !status.membership.is_empty() {
         out.push_str(&format!("  membership: {}\n", one_line(&status.membership)));
     }
-    let waits = if style.wide { usize::MAX } else { WAITS_SHOWN };
+    let waits = if style.wide { usize::MAX } else { MAX_WAITS };
     for reason in status.waiting_on.iter().take(waits) {
         out.push_str(&format!("  waiting for: {}\n", one_line(reason)));
     }
@@ -121,10 +121,10 @@ fn own_certificates(status: &ClusterStatus, style: &Style) -> String {
     }
     let mut line = match summary.not_ok {
         0 => format!("all {} ok", summary.known),
-        some => {
+        not_ok => {
             let name = clean(&status.name);
             let known = summary.known;
-            let text = format!("{some} of {known} not ok (see quorate certificates {name})");
+            let text = format!("{not_ok} of {known} not ok (see quorate certificates {name})");
             style.paint(Tone::Warn, text)
         }
     };
@@ -294,13 +294,13 @@ fn certificates(all: &[CertificateStatus], style: &Style) -> (String, String) {
     ];
     let mut sorted: Vec<&CertificateStatus> = all.iter().collect();
     sorted.sort_by_key(|one| one.expires_unix);
-    let shown = if style.wide {
+    let limit = if style.wide {
         sorted.len()
     } else {
-        CERTIFICATES_SHOWN
+        MAX_CERTIFICATES
     };
     let mut table = Table::new(COLUMNS);
-    for one in sorted.iter().take(shown) {
+    for one in sorted.iter().take(limit) {
         let left = ms(one.expires_unix).saturating_sub(style.now_ms);
         let tone = match left {
             ..=0 => Tone::Bad,
@@ -314,7 +314,7 @@ fn certificates(all: &[CertificateStatus], style: &Style) -> (String, String) {
             rfc3339(ms(one.expires_unix)).into(),
         ]);
     }
-    let line = match sorted.len() > shown {
+    let line = match sorted.len() > limit {
         true => "next to expire".to_owned(),
         false => String::new(),
     };

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 #[derive(Default)]
 pub struct Lines {
-    /// The nodes whose last line said that they are ready.
+    /// The nodes that were last printed as ready.
     ready: BTreeSet<String>,
     /// The last operation-wide wait that was printed, without its countdown.
     wait: String,

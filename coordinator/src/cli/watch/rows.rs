@@ -37,26 +37,26 @@ pub fn rows<'a>(
     nodes: impl ExactSizeIterator<Item = &'a TrackedNode> + Clone,
     style: &Style,
 ) -> Vec<Row> {
-    let many = nodes.len() > ROWS;
+    let summarized = nodes.len() > ROWS;
     let mut rows = Vec::new();
-    let mut shown: Vec<(State, &TrackedNode)> =
+    let mut visible: Vec<(State, &TrackedNode)> =
         nodes.clone().map(|it| (state(&it.node), it)).collect();
-    if many {
+    if summarized {
         // The node that has been in its phase longest may be stuck.
-        shown.sort_by_key(|(state, seen)| (*state, seen.since_ms));
-        let worst = shown.first().map_or(State::Ready, |(state, _)| *state);
-        shown.truncate(ROWS - 1);
-        shown.retain(|(state, _)| *state != State::Ready);
+        visible.sort_by_key(|(state, seen)| (*state, seen.since_ms));
+        let worst = visible.first().map_or(State::Ready, |(state, _)| *state);
+        visible.truncate(ROWS - 1);
+        visible.retain(|(state, _)| *state != State::Ready);
         rows.push(Row {
             state: worst,
             text: summary(nodes),
         });
     }
-    let names: Vec<_> = shown.iter().map(|(_, it)| clean(&it.node.node)).collect();
+    let names: Vec<_> = visible.iter().map(|(_, it)| clean(&it.node.node)).collect();
     let widths = names.iter().map(|name| name.chars().count());
     let width = widths.max().unwrap_or_default();
-    for ((state, seen), name) in shown.iter().zip(&names) {
-        let slow = many && is_slow(seen, style.now_ms);
+    for ((state, seen), name) in visible.iter().zip(&names) {
+        let slow = summarized && is_slow(seen, style.now_ms);
         let slow = slow.then(|| format!("  ({})", elapsed(seen.since_ms, style.now_ms)));
         let text = text(*state, &seen.node, name, width, style);
         rows.push(Row {
@@ -111,9 +111,9 @@ mod tests {
             failed,
         ];
         let rows = rows(nodes.iter(), &Style::default());
-        let shown: Vec<(State, &str)> = rows.iter().map(|r| (r.state, r.text.as_str())).collect();
+        let visible: Vec<(State, &str)> = rows.iter().map(|r| (r.state, r.text.as_str())).collect();
         assert_eq!(
-            shown,
+            visible,
             [
                 (State::Ready, "cp1    ready"),
                 (State::Working, "cp-22  join       promotes"),
@@ -136,8 +136,8 @@ mod tests {
             now_ms: 400_000,
             ..Style::default()
         };
-        let shown = rows(nodes.iter(), &later);
-        let texts: Vec<&str> = shown.iter().map(|row| row.text.as_str()).collect();
+        let visible = rows(nodes.iter(), &later);
+        let texts: Vec<&str> = visible.iter().map(|row| row.text.as_str()).collect();
         assert_eq!(
             texts,
             [
@@ -148,7 +148,7 @@ mod tests {
                 "w099  waiting",
             ]
         );
-        assert_eq!(shown[0].state, State::Failed);
+        assert_eq!(visible[0].state, State::Failed);
         nodes
             .iter_mut()
             .for_each(|it| it.node.phase = "join".into());

@@ -10,7 +10,6 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output;
 use crate::cli::render::status::all_healthy;
-
 use crate::cli::text::units::rfc3339;
 use crate::clock;
 use quorate_proto::v1::{StatusEvent, WatchStatusRequest};
@@ -48,7 +47,7 @@ pub async fn follow(
             () = &mut detach => break,
         };
         let failure = match ended {
-            Ok(shown) => return shown.map(|()| Exit::Ok),
+            Ok(printed) => return printed.map(|()| Exit::Ok),
             Err(status) => failed(&status, context).await,
         };
         if failure.exit != Exit::Unreachable {
@@ -87,10 +86,10 @@ async fn draw(
         if format == Format::Json {
             continue;
         }
-        let shown = output::text(console, format, &state)
+        let printed = output::text(console, format, &state)
             .and_then(|text| console.print(&frame(&text, console.redraws, clock::unix_ms())));
-        if shown.is_err() {
-            return Ok(shown);
+        if printed.is_err() {
+            return Ok(printed);
         }
     }
     Err(Status::unavailable("the coordinator closed the watch"))

@@ -180,10 +180,10 @@ impl Live {
             bar.finish_and_clear();
             self.all.remove(&bar);
         }
-        for (row, (bar, shown)) in rows.iter().zip(&mut self.bars) {
-            if *shown != Some(row.state) {
+        for (row, (bar, drawn)) in rows.iter().zip(&mut self.bars) {
+            if *drawn != Some(row.state) {
                 bar.set_style(bar_style(template(row.state)));
-                *shown = Some(row.state);
+                *drawn = Some(row.state);
             }
             bar.set_message(row.text.clone());
         }
@@ -242,8 +242,8 @@ mod tests {
             "warning: Mem: 1790 MiB are few",
             "warning: Resolver: no name server",
         ];
-        let shown = lines.map(|line| warnings.is_new(line));
-        assert_eq!(shown, [false, true, false, true]);
+        let drawn = lines.map(|line| warnings.is_new(line));
+        assert_eq!(drawn, [false, true, false, true]);
     }
 
     #[test]

@@ -53,7 +53,7 @@ fn tables_escape_control_characters() {
     noticed.notices.push(String::new());
     let mut rotation = fixtures::rotation_plan();
     rotation.refusals.push(Problem::default());
-    let named = fixtures::drifted_endpoint();
+    let drifted = fixtures::drifted_endpoint();
     let texts = [STYLE, WIDE].map(|style| {
         [
             poisoned(&refused, MALICIOUS).table(&style),
@@ -69,7 +69,7 @@ fn tables_escape_control_characters() {
             poisoned(&fixtures::drifted_endpoint(), MALICIOUS).table(&style),
             poisoned(&fixtures::endpoint(), MALICIOUS).table(&style),
             poisoned(&fixtures::certificates(), MALICIOUS).table(&style),
-            crate::cli::render::endpoint::drift(&poisoned(&named, MALICIOUS), &style),
+            crate::cli::render::endpoint::drift(&poisoned(&drifted, MALICIOUS), &style),
         ]
     });
     for text in texts.iter().flatten() {
@@ -89,8 +89,8 @@ proptest::proptest! {
         let check = poisoned(&fixtures::check(), &text);
         let nodes = poisoned(&fixtures::nodes(), &text);
         let plan = poisoned(&fixtures::plan(), &text);
-        for shown in [status.table(&STYLE), status.table(&WIDE), check.table(&STYLE), nodes.table(&WIDE), plan.table(&STYLE)] {
-            assert_safe(&shown);
+        for table in [status.table(&STYLE), status.table(&WIDE), check.table(&STYLE), nodes.table(&WIDE), plan.table(&STYLE)] {
+            assert_safe(&table);
         }
         let document = json::document(&status).expect("JSON");
         for json in [json::pretty(&document), json::line(&document)] {

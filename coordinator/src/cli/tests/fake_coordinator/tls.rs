@@ -7,15 +7,12 @@ use quorate_pki::{
 use quorate_proto::v1::operator_server::OperatorServer;
 use std::io;
 use std::net::SocketAddr;
-
 use std::sync::Arc;
 
 use std::time::{Duration, SystemTime};
-
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
-
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 
