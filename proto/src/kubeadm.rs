@@ -31,23 +31,9 @@ pub fn tells_registries(settings: &str) -> bool {
 
 /// The first address of a range, which Kubernetes gives to its own service; of several ranges the first counts.
 pub fn first_service(ranges: &str) -> Option<IpAddr> {
-    let (network, length) = ranges.split(',').next()?.trim().split_once('/')?;
-    let length: u32 = length.parse().ok()?;
-    match network.parse().ok()? {
-        IpAddr::V4(four) => {
-            let mask = u32::MAX
-                .checked_shl(32_u32.checked_sub(length)?)
-                .unwrap_or(0);
-            let first = (four.to_bits() & mask).checked_add(1)?;
-            Some(IpAddr::V4(first.into()))
-        }
-        IpAddr::V6(six) => {
-            let mask = u128::MAX
-                .checked_shl(128_u32.checked_sub(length)?)
-                .unwrap_or(0);
-            let first = (six.to_bits() & mask).checked_add(1)?;
-            Some(IpAddr::V6(first.into()))
-        }
+    match crate::cidr::parse(ranges.split(',').next()?)?.network() {
+        IpAddr::V4(four) => Some(IpAddr::V4(four.to_bits().checked_add(1)?.into())),
+        IpAddr::V6(six) => Some(IpAddr::V6(six.to_bits().checked_add(1)?.into())),
     }
 }
 

@@ -3,6 +3,7 @@
 //! - [`v1`]: messages and services of quorate, generated from `quorate/v1/*.proto`.
 //! - [`etcd`]: the part of etcd's API that is called.
 //! - [`action`]: properties of orders; [`codec`]: messages to bytes; [`kubeadm`]: what the user's documents may say; [`limits`]: bounds;
+//!   [`cidr`]: IP networks; [`debian`]: package versions and relations;
 //!   [`ports`]: what each role takes; [`problem`]: errors for people; [`redacted`]: how messages that carry secrets are printed: without them; [`token`]: the join token.
 
 #[allow(clippy::all, clippy::unwrap_used)]
@@ -18,7 +19,9 @@ pub mod etcd {
 pub mod action;
 #[cfg(test)]
 mod boundary;
+pub mod cidr;
 pub mod codec;
+pub mod debian;
 #[cfg(test)]
 mod fuzz;
 pub mod kubeadm;

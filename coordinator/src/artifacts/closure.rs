@@ -1,8 +1,9 @@
 //! Which packages to send so that the wanted ones can be installed: they themselves and what they depend on, as far as
 //! it is among the artifacts. The rest has to be on the node already, which apt finds out there.
 
-use super::relation::{self, Alternative};
-use super::{suits, version};
+use super::suits;
+use quorate_proto::debian::relation::{self, Relation};
+use quorate_proto::debian::version;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -33,13 +34,12 @@ pub fn closure(wanted: &[String], available: &[ArtifactRef], architecture: &str)
     while let Some(deb) = queue.pop_front() {
         for dependency in relation::dependencies(&deb.depends) {
             if dependency
-                .0
                 .iter()
                 .any(|one| chosen.values().any(|deb| fits(one, deb)))
             {
                 continue;
             }
-            let found = dependency.0.iter().find_map(|one| pool.best(one));
+            let found = dependency.iter().find_map(|one| pool.best(one));
             let Some(found) = found.filter(|found| !chosen.contains_key(found.package.as_str()))
             else {
                 continue;
@@ -78,7 +78,7 @@ impl<'a> Pool<'a> {
         };
         let named = self.debs.iter().copied().find(|deb| {
             deb.package == package
-                && version.is_none_or(|version| version::is(&deb.version, version))
+                && version.is_none_or(|version| version::matches(&deb.version, version))
         });
         // Docker's containerd.io only provides containerd.
         let provides = |deb: &&ArtifactRef| {
@@ -89,7 +89,7 @@ impl<'a> Pool<'a> {
     }
 
     /// A package of that name before one that only provides it.
-    fn best(&self, wanted: &Alternative) -> Option<&'a ArtifactRef> {
+    fn best(&self, wanted: &Relation) -> Option<&'a ArtifactRef> {
         let fitting: Vec<_> = self
             .debs
             .iter()
@@ -101,17 +101,8 @@ impl<'a> Pool<'a> {
     }
 }
 
-fn fits(wanted: &Alternative, deb: &ArtifactRef) -> bool {
-    let holds = |version: Option<&str>| match (&wanted.constraint, version) {
-        (None, _) => true,
-        (Some(constraint), Some(version)) => constraint.holds(version),
-        // A name that is provided without a version satisfies no constraint.
-        (Some(_), None) => false,
-    };
-    (deb.package == wanted.package && holds(Some(&deb.version)))
-        || relation::provided(&deb.provides)
-            .iter()
-            .any(|(name, version)| *name == wanted.package && holds(version.as_deref()))
+fn fits(wanted: &Relation, deb: &ArtifactRef) -> bool {
+    wanted.is_satisfied_by(&deb.package, &deb.version, &deb.provides)
 }
 
 /// Packages that are there in more than one version, with the versions, newest first: worth a warning.

@@ -1,6 +1,7 @@
 //! The networks of pods and services: their defaults, and which families of addresses go together.
 
 use super::file;
+use quorate_proto::cidr;
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -133,20 +134,8 @@ pub fn are_same(one: &str, other: &str) -> bool {
 
 /// Whether one of the comma-separated subnets in `outer` contains the subnet `inner`.
 pub fn contains(outer: &str, inner: &str) -> bool {
-    let parse = |text: &str| {
-        let (address, prefix) = text.trim().split_once('/')?;
-        let address: IpAddr = address.parse().ok()?;
-        let bits = match address {
-            IpAddr::V4(four) => u128::from(four.to_bits()) << 96,
-            IpAddr::V6(six) => six.to_bits(),
-        };
-        Some((Family::of(address), bits, prefix.parse::<u32>().ok()?))
-    };
-    let Some((family, bits, prefix)) = parse(inner) else {
-        return false;
-    };
-    let mut subnets = outer.split(',').filter_map(parse);
-    subnets.any(|it| it.0 == family && it.2 <= prefix && (it.1 ^ bits).leading_zeros() >= it.2)
+    let mut subnets = outer.split(',').filter_map(cidr::parse);
+    cidr::parse(inner).is_some_and(|inner| subnets.any(|it| it.contains(&inner)))
 }
 
 /// Whether two lists of subnets have an address in common.
@@ -156,8 +145,9 @@ pub fn overlap(one: &str, other: &str) -> bool {
 
 /// Whether one of the comma-separated subnets contains this IP address.
 pub fn has_address(subnets: &str, address: &str) -> bool {
-    let width = address.parse::<IpAddr>().map(|it| Family::of(it).width());
-    width.is_ok_and(|width| contains(subnets, &format!("{address}/{width}")))
+    let mut subnets = subnets.split(',').filter_map(cidr::parse);
+    let address = address.parse::<IpAddr>();
+    address.is_ok_and(|address| subnets.any(|it| it.contains(&address)))
 }
 
 fn families(text: &str) -> Option<Vec<Family>> {
@@ -168,11 +158,9 @@ fn families(text: &str) -> Option<Vec<Family>> {
 /// With their prefixes.
 fn subnets(text: &str) -> Option<Vec<(Family, u8)>> {
     let subnet = |text: &str| {
-        let (address, prefix) = text.split_once('/')?;
-        let family = Family::of(address.parse().ok()?);
-        let digits = prefix.bytes().all(|b| b.is_ascii_digit());
-        let prefix: u8 = prefix.parse().ok()?;
-        (digits && prefix > 0 && prefix <= family.width()).then_some((family, prefix))
+        let subnet = cidr::parse(text)?;
+        let plain = text == text.trim() && !text.contains('+');
+        (plain && subnet.prefix_len() > 0).then(|| (Family::of(subnet.addr()), subnet.prefix_len()))
     };
     let subnets: Vec<(Family, u8)> = text.split(',').map(subnet).collect::<Option<_>>()?;
     let known = match subnets.as_slice() {
