@@ -1,13 +1,13 @@
 //! The command line of the agent.
 
 use crate::daemon;
-use crate::enroll::{self, Options};
-use crate::host::{files, pair};
-use crate::orders::install::boot;
-use crate::orders::kubeadm::etcd_data;
-use crate::orders::snapshot::add;
+use crate::daemon::status::Status;
+use crate::host::{files, key_pair};
+use crate::kubeadm::etcd_data_guard;
+use crate::link::enroll::{self, Options};
+use crate::orders::install::prepare_host;
+use crate::orders::snapshot::import;
 use crate::paths::Paths;
-use crate::status::Status;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::token::JoinToken;
@@ -153,14 +153,14 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
     match command {
         Command::Run => in_runtime(daemon::run(paths))?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
-        Command::CompletePairs => pair::complete_all(&paths)?,
+        Command::CompletePairs => key_pair::complete_all(&paths)?,
         Command::Enroll { token, name, force } => {
             let token = read_token(token)?;
             in_runtime(enroll_here(&paths, &token, Options { name, force }))?;
         }
         Command::Coordinator { addresses } => in_runtime(lead_to(&paths, &addresses))?,
         Command::Snapshot { file } => in_runtime(add_snapshot(&paths, &file))?,
-        Command::PrepareHost => in_runtime(boot::prepare_host(paths))?,
+        Command::PrepareHost => in_runtime(prepare_host::prepare_host(paths))?,
         Command::GuardEtcd => guard_etcd(&paths)?,
         Command::Status { output } => return show_status(&paths, output),
         Command::Version => println!("quorate-agent {}", env!("CARGO_PKG_VERSION")),
@@ -188,7 +188,7 @@ async fn enroll_here(paths: &Paths, token: &JoinToken, options: Options) -> Resu
 }
 
 async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
-    let info = add::add(paths, file).await?;
+    let info = import::add(paths, file).await?;
     println!(
         "snapshot {} at revision {}: {}",
         info.id, info.revision, info.place
@@ -201,7 +201,7 @@ async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
 }
 
 fn guard_etcd(paths: &Paths) -> Result<(), Problem> {
-    match etcd_data::put_back(paths)? {
+    match etcd_data_guard::put_back(paths)? {
         true => println!("etcd restarts; before the next control plane: quorate status"),
         false => println!("nothing to do: etcd does not start without its data"),
     }

@@ -2,8 +2,9 @@
 
 use crate::paths::Paths;
 use quorate_proto::v1::{
-    ClusterConfig, JoinMaterial, NodeConfig, Order, OrderResult, OrderStatus, Problem,
+    ClusterConfig, Distribution, JoinMaterial, NodeConfig, Order, OrderResult, OrderStatus, Problem,
 };
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,13 @@ pub trait Artifacts: Send + Sync {
     >;
 }
 
+/// A [`Distribution`] that this agent supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Distro {
+    Kubeadm,
+    Etcd,
+}
+
 #[derive(Clone)]
 pub struct Context {
     pub paths: Paths,
@@ -39,17 +47,44 @@ impl Context {
         self.order
             .cluster
             .as_ref()
-            .ok_or_else(|| malformed("cluster"))
+            .ok_or_else(|| malformed("the order carries no cluster"))
+    }
+
+    pub fn distro(&self) -> Result<Distro, Problem> {
+        let cluster = self.cluster()?;
+        match cluster.distribution() {
+            Distribution::Kubeadm => Ok(Distro::Kubeadm),
+            Distribution::Etcd => Ok(Distro::Etcd),
+            Distribution::Unspecified => Err(version_skew(
+                "distribution-unknown",
+                format!(
+                    "this agent knows no distribution number {}",
+                    cluster.distribution
+                ),
+            )),
+        }
     }
 
     pub fn node(&self) -> Result<&NodeConfig, Problem> {
-        self.order.node.as_ref().ok_or_else(|| malformed("node"))
+        self.order
+            .node
+            .as_ref()
+            .ok_or_else(|| malformed("the order carries no node"))
+    }
+
+    pub fn node_address(&self) -> Result<IpAddr, Problem> {
+        let NodeConfig { name, address, .. } = self.node()?;
+        address.parse().map_err(|_| {
+            Problem::new("address-invalid", format!("{address:?} is no IP address"))
+                .at(format!("node {name}"))
+                .next("give the node's IP address in the cluster file")
+        })
     }
 
     pub fn material(&self) -> Result<&JoinMaterial, Problem> {
         self.material
             .as_deref()
-            .ok_or_else(|| malformed("sealed part"))
+            .ok_or_else(|| malformed("the order carries no sealed part"))
     }
 
     pub fn say(&self, line: impl AsRef<str>) {
@@ -61,8 +96,13 @@ impl Context {
     }
 }
 
-fn malformed(part: &str) -> Problem {
-    Problem::new("order-malformed", format!("the order carries no {part}"))
+/// The problem of an order that lacks something this agent needs.
+pub fn malformed(what: impl Into<String>) -> Problem {
+    version_skew("order-malformed", what.into())
+}
+
+fn version_skew(code: &str, what: String) -> Problem {
+    Problem::new(code, what)
         .because("coordinator and agent of different versions")
         .next("install the same version of both packages")
 }

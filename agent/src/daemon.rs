@@ -1,24 +1,26 @@
 //! The agent as a service: wires identity, link, runner and renewal together, and tells systemd that it lives.
 
-use crate::fetch::FromCoordinator;
-use crate::host::{files, pair};
-use crate::identity::AgentIdentity;
+pub mod status;
+
+use crate::host::{files, key_pair};
 use crate::isolation::{self, Isolation};
 use crate::link::Link;
+use crate::link::artifacts::FromCoordinator;
 use crate::link::dial::Dialer;
 use crate::link::outbox::Outbox;
+use crate::link::renewal::Renewal;
 use crate::observe::Observer;
 use crate::paths::Paths;
-use crate::renew::Renewal;
 use crate::runner::executor::{Executor, built_in};
-use crate::runner::in_place::InPlace;
+use crate::runner::in_process::InPlace;
 use crate::runner::systemd::{self, Systemd};
 use crate::runner::unit::{self, Unit};
 use crate::runner::{Launcher, Runner, Settings};
-use crate::status::{self, LinkStatus};
+use crate::state::identity::{AgentIdentity, not_enrolled};
 use quorate_pki::Hot;
 use quorate_proto::v1::Problem;
 use sd_notify::NotifyState;
+use status::LinkStatus;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -83,13 +85,13 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
 /// Ahead of any order: with half a pair, the API server or etcd of this node would not come up again. A failure is no reason to stay
 /// away from the coordinator.
 async fn complete_pairs(paths: &Paths) {
-    if !pair::unfinished(paths) {
+    if !key_pair::unfinished(paths) {
         return;
     }
     tracing::warn!("the installation of a certificate was cut short; completing it");
     let completed = match sd_notify::booted() {
         Ok(true) => systemd::complete_pairs(paths).await,
-        Ok(false) | Err(_) => pair::complete_all(paths),
+        Ok(false) | Err(_) => key_pair::complete_all(paths),
     };
     if let Err(problem) = completed {
         tracing::error!(%problem, "certificates were not completed");
@@ -187,10 +189,4 @@ fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
         tracing::warn!(%error, "systemd was not told");
     }
-}
-
-pub fn not_enrolled() -> Problem {
-    Problem::new("not-enrolled", "this node is not enrolled").next(
-        "get a token from the coordinator (quorate token create), then: quorate-agent enroll TOKEN",
-    )
 }

@@ -1,16 +1,19 @@
-//! Client of etcd for both distributions: membership and maintenance calls with bounded time, refusals by name.
+//! Calls and manages the local etcd member of either distribution.
 //!
-//! - [`access`]: where the local member answers and with which certificate;
-//! - [`client`]: the calls; [`connect`]: gRPC over our own TLS;
-//! - [`gauges`]: what it tells of itself beside them; [`version`]: the oldest one that is supported;
-//! - [`refusal`]: what etcd says no to; [`failure`]: every way a call can fail, told to a person.
+//! [`EtcdClient`] makes gRPC calls with timeouts, and [`metrics`] reads the metrics port. [`restore`], [`image_tool`], [`recovery`] and
+//! [`alarms`] recover a cluster. [`standalone`] runs etcd as a systemd service.
 
 mod access;
+pub mod alarms;
 mod client;
 mod connect;
 mod failure;
-pub mod gauges;
+pub mod image_tool;
+pub mod metrics;
+pub mod recovery;
 mod refusal;
+pub mod restore;
+pub mod standalone;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod version;
@@ -19,3 +22,5 @@ pub use access::{CLIENT_PORT, EtcdAccess};
 pub use client::EtcdClient;
 pub use failure::EtcdFailure;
 pub use refusal::EtcdRefusal;
+
+pub const PEER_PORT: u16 = 2380;

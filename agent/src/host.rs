@@ -1,12 +1,20 @@
-//! Files, tools and services of this machine: the only place with effects on it.
+//! Reads and changes the files, services, kernel settings and logs of this machine, and runs its programs.
 
+pub mod backups;
 pub mod boot_clock;
-pub mod files;
-pub mod hold;
-pub mod logs;
-pub mod lost;
-pub mod pair;
-pub mod service;
-pub mod tool;
+pub mod clock;
 #[cfg(test)]
-pub mod trial;
+pub mod fault_injection;
+pub mod files;
+pub mod flags;
+pub mod kernel;
+pub mod key_pair;
+pub mod logs;
+pub mod machine;
+mod router_advertisements;
+pub mod routes;
+pub mod service;
+pub mod swap;
+mod sysctl;
+pub mod tool;
+pub mod version;

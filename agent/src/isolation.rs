@@ -1,26 +1,24 @@
-//! Stops this node's pods when nobody can see the node any more, before others take them over; and lets them run again. Only in a
-//! cluster whose policy asks for it (`deadNodes.policy: fence`).
+//! Stops this node's pods when the cluster can no longer see the node, before other nodes take them over, and starts them again later.
+//! It is active only with `deadNodes.policy: fence`.
 //!
-//! - [`decide`]: whether pods may run (pure); [`terms`]: the duty, and what is kept of it;
-//! - [`lease`]: asks the API, by renewing the node's lease; [`workload`]: stops pods and starts them.
-//!
-//! In a thread and a runtime of its own: whatever the agent is busy with, this goes on.
+//! [`decide`] determines whether pods may run, [`record`] stores the policy and the decision, [`lease`] renews the node's Lease, and
+//! [`workload`] stops and starts the pods. All of it runs on its own thread and runtime, so a busy agent does not delay it.
 
 pub mod decide;
 mod lease;
-pub mod terms;
+pub mod record;
 mod workload;
 
 use crate::host::boot_clock;
-use crate::kube::own;
+use crate::kube::local_api_server;
 use crate::paths::Paths;
 use decide::{Act, Known, Pods};
 use lease::Way;
 use quorate_proto::v1::{self, Problem};
+use record::Terms;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use terms::Terms;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -60,7 +58,7 @@ impl Isolation {
     }
 
     pub fn take(&self, told: &v1::Isolation) {
-        if let Err(problem) = terms::take(&self.paths, told) {
+        if let Err(problem) = record::take(&self.paths, told) {
             tracing::error!(%problem, "the duty to stop pods was not recorded");
         }
         self.told.notify_one();
@@ -74,11 +72,11 @@ impl Isolation {
 
 /// What the node reports: the duty, once it was taken on.
 pub fn view(paths: &Paths) -> Option<v1::Isolation> {
-    let terms = terms::load(paths).ok()??;
+    let terms = record::load(paths).ok()??;
     terms.armed.then(|| v1::Isolation {
         fence_ms: terms.fence_ms,
         generation: terms.generation,
-        stopped: terms::pods(paths) == Pods::Stopped,
+        stopped: record::pods(paths) == Pods::Stopped,
         api_servers: Vec::new(),
     })
 }
@@ -118,7 +116,7 @@ struct Keeper {
 
 impl Keeper {
     fn new(isolation: Arc<Isolation>, node: String) -> Self {
-        let before_ms = terms::last_reached(&isolation.paths);
+        let before_ms = record::last_reached(&isolation.paths);
         Keeper {
             isolation,
             node,
@@ -168,20 +166,20 @@ impl Keeper {
 
     /// Returns when to look again.
     async fn once(&mut self) -> Result<Duration, Problem> {
-        let terms = terms::load(self.paths())?;
-        let member = own::is_control_plane(self.paths());
+        let terms = record::load(self.paths())?;
+        let member = local_api_server::is_control_plane(self.paths());
         if let Some(terms) = terms.as_ref().filter(|it| !it.armed) {
             return self.arm(terms, member).map(|()| TICK);
         }
         if terms.is_none() {
-            terms::open_gate(self.paths())?;
+            record::open_gate(self.paths())?;
             if self.before_ms.is_none() && self.noted_ms == 0 {
                 return Ok(AT_REST); // never had the duty since the boot
             }
         }
         if member && self.before_ms.is_none() && self.noted_ms == 0 {
             // After a boot: see `decide`.
-            terms::allow(self.paths())?;
+            record::allow(self.paths())?;
         }
         self.note()?;
         let known = self.known(terms.as_ref(), member).await;
@@ -210,7 +208,7 @@ impl Keeper {
             return Ok(());
         }
         self.noted_ms = at;
-        terms::arm(self.paths(), terms, !member, at)?;
+        record::arm(self.paths(), terms, !member, at)?;
         tracing::info!(
             fence_ms = terms.fence_ms,
             "this node stops its pods when nobody can see it"
@@ -226,7 +224,7 @@ impl Keeper {
     fn note(&mut self) -> Result<(), Problem> {
         match self.last_ms() {
             Some(at) if at >= self.noted_ms + NOTE_MS => {
-                terms::reached(self.paths(), at)?;
+                record::reached(self.paths(), at)?;
                 self.noted_ms = at;
                 Ok(())
             }
@@ -236,7 +234,7 @@ impl Keeper {
 
     async fn known(&mut self, terms: Option<&Terms>, member: bool) -> Known {
         let now_ms = boot_clock::now_ms();
-        let pods = terms::pods(self.paths());
+        let pods = record::pods(self.paths());
         if pods == Pods::Stopped && now_ms.saturating_sub(self.looked_ms) >= PAUSE_MS {
             self.remains = workload::remains(self.paths(), &self.node).await;
             self.looked_ms = now_ms;
@@ -301,7 +299,7 @@ impl Keeper {
 mod tests {
     use super::*;
     use crate::host::files;
-    use crate::marks;
+    use crate::state::markers;
 
     fn told(fence_ms: u64) -> v1::Isolation {
         v1::Isolation {
@@ -316,7 +314,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         files::make_folder(&paths.runtime(), 0o700).unwrap();
-        marks::update(&paths, |marks| {
+        markers::update(&paths, |marks| {
             marks.cluster_id = "c".into();
             marks.worker = "x".into();
         })
@@ -338,12 +336,12 @@ mod tests {
         assert!(!gate(&isolation), "so the kubelet may start");
         isolation.proven(boot_clock::now_ms());
         // Killed ahead of its last effect: a gate that stands is opened for what runs already.
-        terms::allow(&isolation.paths).unwrap();
+        record::allow(&isolation.paths).unwrap();
         for _ in 0..2 {
             keeper.once().await.unwrap();
             assert_eq!(view(&isolation.paths), Some(told(12_000)));
             assert!(gate(&isolation));
-            assert_eq!(terms::pods(&isolation.paths), Pods::MayRun);
+            assert_eq!(record::pods(&isolation.paths), Pods::MayRun);
         }
         isolation.take(&told(0));
         keeper.once().await.unwrap();
@@ -355,7 +353,8 @@ mod tests {
     async fn a_control_plane_that_is_being_recovered_is_no_worker() {
         let (_root, isolation) = worker();
         let paths = &isolation.paths;
-        let aside = crate::orders::kubeadm::stop::waiting(paths, "kube-apiserver.yaml");
+        let aside =
+            crate::orders::kubeadm::control_plane::stop::waiting(paths, "kube-apiserver.yaml");
         files::make_folder(aside.parent().unwrap(), 0o700).unwrap();
         files::write_atomic(&aside, b"kind: Pod", 0o600).unwrap();
         isolation.take(&told(12_000));
@@ -378,7 +377,7 @@ mod tests {
         keeper.once().await.unwrap();
         let again = Arc::new(Isolation::new(isolation.paths.clone()));
         let mut keeper = Keeper::new(again, "w1".into());
-        let terms = terms::load(&isolation.paths).unwrap().unwrap();
+        let terms = record::load(&isolation.paths).unwrap().unwrap();
         let known = keeper.known(Some(&terms), false).await;
         assert_eq!((known.coordinator_ms, known.pods), (Some(at), Pods::MayRun));
         let later = Known {

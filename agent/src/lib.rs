@@ -1,38 +1,47 @@
-//! Agent of quorate: dials out to its coordinator and carries out typed orders on one machine.
+//! The node agent of quorate. It connects to the coordinator and carries out typed orders on one machine.
 //!
-//! - [`cli`]: the command line; [`daemon`]: the service, which wires the rest together; [`status`]: what it shows.
-//! - [`link`]: the mTLS session; [`enroll`]: how the agent got its identity; [`identity`]: where it keeps it;
-//!   [`renew`]: how it stays good; [`fetch`]: artifacts from the coordinator.
-//! - [`journal`]: durable record of orders; [`inbox`]: accept, refuse or answer again (pure);
-//!   [`runner`]: runs an order in a transient unit or in place, and re-attaches after a restart.
-//! - [`orders`]: one file an order; [`observe`]: what the agent sees, read only.
-//! - [`host`]: files, tools and services of this machine, the only place with effects;
-//!   [`isolation`]: stops the pods of a node that nobody can see; [`etcd`]: client of the local etcd; [`kube`]: calls to the API server of this host.
+//! The modules are layers. Each imports only those that come after it in this list:
+//!
+//! - [`cli`], [`daemon`]: the command line, and the service that wires everything together.
+//! - [`runner`]: admits orders and runs them, also across a restart of the agent.
+//! - [`orders`]: what each order does.
+//! - [`observe`]: what the agent reports. It only reads.
+//! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
+//! - [`link`]: the mTLS connection to the coordinator.
+//! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
+//! - [`etcd`], [`kube`], [`haproxy`], [`containerd`]: the programs that the agent manages.
+//! - [`state`]: what the agent stores on disk.
+//! - [`net`], [`host`]: the network, files, services and kernel of the machine.
+//! - [`context`], [`findings`], [`paths`], `json`: what all layers share.
 
-#[cfg(test)]
-mod boundary;
 pub mod cli;
+pub mod containerd;
 pub mod context;
 pub mod daemon;
-pub mod enroll;
 pub mod etcd;
-pub mod fetch;
+pub mod findings;
 #[cfg(test)]
 #[path = "../../proto/src/fuzz.rs"]
 mod fuzz;
+#[cfg(test)]
+mod fuzz_tests;
+pub mod haproxy;
 pub mod host;
-pub mod identity;
-pub mod inbox;
 pub mod isolation;
-pub mod journal;
+mod json;
 pub mod kube;
+pub mod kubeadm;
 pub mod link;
-pub mod marks;
+pub mod net;
 pub mod observe;
 pub mod orders;
 pub mod paths;
-pub mod renew;
 pub mod runner;
-pub mod status;
+pub mod state;
 #[cfg(test)]
 mod testing;
+
+pub use link::enroll; // TEMP
+pub use state::identity; // TEMP
+#[rustfmt::skip] pub mod inbox { pub use crate::{runner::admission::*, state::fence::Fence}; } // TEMP
+#[rustfmt::skip] pub mod journal { pub use crate::{host::clock::now_ms, state::journal::*}; } // TEMP

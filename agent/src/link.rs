@@ -1,22 +1,23 @@
-//! The session with the coordinator: dials out, says hello, carries orders in and results out, dials again.
+//! The agent's connection to the coordinator: it dials, receives orders, sends results and reports, and reconnects.
 //!
-//! What an order does is behind [`Handler`], so that a simulator runs thousands of agents through this very code.
-//! - [`dial`]: TLS and HTTP/2; [`session`]: one session from hello to its end; [`outbox`]: what waits to be sent;
-//!   [`backoff`]: when to dial again; [`telling`]: lets a superseded coordinator know; [`failure`]: errors of the network by name;
-//!   [`logs`]: log queries, which are answered beside orders.
+//! Orders are behind [`Handler`], so a simulator can run thousands of agents through this code. [`enroll`] and [`renewal`] obtain the
+//! agent's certificate, and [`artifacts`] downloads files over a connection of its own.
 
+pub mod artifacts;
 pub mod backoff;
 pub mod dial;
+pub mod enroll;
 pub mod failure;
-mod greeting;
+mod handshake;
 mod logs;
 pub mod outbox;
+pub mod renewal;
+mod report_delta;
 pub mod session;
-mod telling;
-mod unchanged;
+mod supersede;
 
-use crate::identity::merge_endpoints;
 use crate::paths::Paths;
+use crate::state::identity::merge_endpoints;
 use backoff::{Backoff, Ended};
 use dial::Dialer;
 use failure::Failure;

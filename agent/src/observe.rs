@@ -1,10 +1,7 @@
-//! What the agent sees of its machine and of the local cluster member. Read only, bounded in time.
-//!
-//! - [`host`]: the machine itself; [`etcd`], [`kube`], [`load_balancer`]: the local part of the cluster; [`quota`]: how large etcd may get;
-//!   [`starting`]: an API server that does not answer yet; [`suspects`]: nodes that have fallen silent;
-//!   [`endpoint`]: what of the cluster's endpoint is here; [`certificates`]: what ends some day.
-//!   [`components`]: DNS, kube-proxy, the controllers and the add-ons. Absent means unknown, and unknown is unsafe.
+//! Builds the agent's report on this machine and its part of the cluster. It only reads, and every probe has a timeout. A missing value
+//! means unknown, and the coordinator treats unknown as unsafe.
 
+mod api_startup;
 pub mod certificates;
 mod components;
 pub mod endpoint;
@@ -12,17 +9,15 @@ pub mod etcd;
 pub mod host;
 pub mod kube;
 pub mod load_balancer;
-mod quota;
-mod starting;
-pub mod suspects;
+mod silent_nodes;
 
+use crate::etcd::standalone::environment_file;
+use crate::host::clock::now_ms;
 use crate::isolation;
-use crate::journal::now_ms;
-use crate::kube::carrier::Place;
+use crate::kube::endpoint::Place;
 use crate::kube::kubeconfig::split_url;
-use crate::marks;
-use crate::orders::snapshot::shelf;
 use crate::paths::Paths;
+use crate::state::{markers, snapshot_store};
 use quorate_proto::v1::{EtcdView, KubeView, NodeReport, Pace};
 use tokio::sync::Mutex;
 
@@ -47,8 +42,8 @@ struct Memory {
     endpoint: endpoint::Memory,
     certificates: certificates::Memory,
     components: components::Components,
-    starting: starting::Starting,
-    heard: suspects::Heard,
+    starting: api_startup::Starting,
+    heard: silent_nodes::Heard,
 }
 
 impl Observer {
@@ -67,7 +62,7 @@ impl Observer {
         if changed == Changed::Objects {
             memory.endpoint.forget_objects();
         }
-        let marks = match marks::load(paths) {
+        let marks = match markers::load(paths) {
             Ok(marks) => Some(marks),
             Err(problem) => {
                 tracing::warn!(%problem, "the node's marks are unknown");
@@ -106,7 +101,7 @@ impl Observer {
             certificates,
             same_certificates: false,
             isolation: isolation::view(paths),
-            snapshots: shelf::list(paths, &known.cluster_id),
+            snapshots: snapshot_store::list(paths, &known.cluster_id),
         }
     }
 }
@@ -115,7 +110,7 @@ impl Observer {
 async fn look_at_suspects(
     paths: &Paths,
     suspects: &[String],
-    heard: &mut suspects::Heard,
+    heard: &mut silent_nodes::Heard,
     etcd: &mut Option<EtcdView>,
     kube: &mut Option<KubeView>,
 ) {
@@ -126,8 +121,8 @@ async fn look_at_suspects(
         return;
     }
     let (lives, ()) = tokio::join!(
-        suspects::lives(paths, suspects),
-        suspects::peers(etcd, heard)
+        silent_nodes::lives(paths, suspects),
+        silent_nodes::peers(etcd, heard)
     );
     kube.lives = lives;
 }
@@ -135,7 +130,7 @@ async fn look_at_suspects(
 /// Where the member of an etcd cluster of its own answers clients, by its options.
 fn etcd_address(paths: &Paths) -> Option<Place> {
     const OPTION: &str = "ETCD_ADVERTISE_CLIENT_URLS=";
-    let options = std::fs::read_to_string(paths.at("/etc/quorate/etcd/etcd.env")).ok()?;
+    let options = std::fs::read_to_string(environment_file(paths)).ok()?;
     let urls = options.lines().find_map(|line| line.strip_prefix(OPTION))?;
     split_url(urls.split(',').next()?)
 }

@@ -23,6 +23,12 @@ impl Paths {
         self.root.join(absolute.trim_start_matches('/'))
     }
 
+    /// The inverse of [`Paths::at`]: the path as a person on the host sees it.
+    pub fn on_host(&self, path: &Path) -> String {
+        let inside = path.strip_prefix(&self.root).unwrap_or(path);
+        format!("/{}", inside.display())
+    }
+
     pub fn root(&self) -> &Path {
         &self.root
     }

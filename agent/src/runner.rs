@@ -1,30 +1,31 @@
-//! Takes orders in, runs them one after the other or side by side, and tells their results: the agent behind the link.
+//! Accepts orders from the link, runs them in sequence or concurrently, and reports their results.
 //!
-//! - [`executor`]: runs one order to its result; [`in_place`] and [`unit`]: where, and how its end is noticed;
-//! - [`systemd`]: transient units; [`follow`]: changes of files; [`progress`]: lines on their way; [`sealed`]: secrets on theirs;
-//! - [`cancel`]: requests to end an order early;
-//! - [`recover`]: what becomes of orders that were under way when the agent stopped (pure).
+//! [`admission`] decides whether an order runs, and [`executor`] runs it, either [`in_process`] or in a transient [`unit`](mod@unit).
+//! [`recover`] decides what happens to orders that were running when the agent stopped.
 
+pub mod admission;
 mod cancel;
 pub mod executor;
-pub mod follow;
-pub mod in_place;
+pub mod file_watch;
+pub mod in_process;
 pub mod progress;
+mod queue;
 pub mod recover;
 pub mod sealed;
 pub mod systemd;
 pub mod unit;
-mod work;
 
-use crate::host::files;
-use crate::inbox::{self, Decision, Fence, is_order_id};
 use crate::isolation::Isolation;
-use crate::journal::Journal;
 use crate::link::outbox::Outbox;
 use crate::link::{Handler, LinkState};
 use crate::observe::Changed;
 use crate::paths::Paths;
+use crate::state::fence::{self, Fence};
+use crate::state::journal::Journal;
+use crate::state::order_id::is_order_id;
+use admission::Decision;
 use prost::Message;
+use queue::Work;
 use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::{
     self, Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus,
@@ -36,7 +37,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::task::TaskTracker;
-use work::Work;
 
 /// Orders that wait for the one that runs as a unit: more than the coordinator ever has under way on one node.
 pub const UNIT_QUEUE: usize = 32;
@@ -113,7 +113,7 @@ impl Runner {
             tracing::error!(%problem, "an order's record is set aside");
         }
         // The journal implies a fence too, should the stored one be lost.
-        let mut fence = load_fence(&settings.paths)?;
+        let mut fence = fence::load(&settings.paths)?;
         fence.merge(opened.fence);
         let (unit_queue, waiting) = mpsc::channel(UNIT_QUEUE);
         let runner = Arc::new_cyclic(|itself| Runner {
@@ -129,8 +129,8 @@ impl Runner {
             wrote_objects: AtomicBool::new(false),
             itself: itself.clone(),
         });
-        let again = work::recover(&runner).await?;
-        tokio::spawn(work::run_units(Arc::downgrade(&runner), again, waiting));
+        let again = queue::recover(&runner).await?;
+        tokio::spawn(queue::run_units(Arc::downgrade(&runner), again, waiting));
         Ok(runner)
     }
 
@@ -151,7 +151,7 @@ impl Runner {
         } else {
             None
         };
-        match inbox::decide(entry.as_ref(), &order, &book.fence) {
+        match admission::decide(entry.as_ref(), &order, &book.fence) {
             Decision::Start | Decision::Recompute => self.begin(&mut book, order, sealed),
             Decision::AlreadyRunning => {
                 self.outbox.accepted(&order.id);
@@ -171,7 +171,7 @@ impl Runner {
     /// Everything that must be on disk is there before the order is accepted, and that before it starts.
     fn begin(&self, book: &mut Book, order: Order, sealed_part: &[u8]) -> Result<(), Problem> {
         let id = order.id.clone();
-        let place = if work::is_queued(&order) {
+        let place = if queue::is_queued(&order) {
             Some(self.unit_queue.try_reserve().map_err(|_| busy(&id))?)
         } else if self.tasks.len() >= IN_PLACE_QUEUE {
             return Err(busy(&id));
@@ -179,7 +179,7 @@ impl Runner {
             None
         };
         if book.fence.raise(&order) {
-            store_fence(&self.settings.paths, &book.fence)?;
+            fence::store(&self.settings.paths, &book.fence)?;
         }
         if !sealed_part.is_empty() {
             sealed::put(&self.settings.paths, &id, sealed_part)?;
@@ -200,7 +200,7 @@ impl Runner {
                 return;
             };
             if let Some(runner) = runner.upgrade() {
-                work::run_in_place(&runner, &id).await;
+                queue::run_in_place(&runner, &id).await;
             }
         });
     }
@@ -232,7 +232,10 @@ impl Runner {
             reason = result.problem.as_ref().map(Problem::reason),
             "order finished"
         );
-        if order.action.is_some_and(|action| action.writes_objects()) {
+        if order
+            .action
+            .is_some_and(|action| action.properties().writes_objects)
+        {
             self.wrote_objects.store(true, Ordering::Relaxed);
         }
         if let Err(problem) = self.book().journal.finish(result.clone()) {
@@ -257,7 +260,7 @@ impl Handler for Runner {
         Hello {
             node_id: self.settings.node_id.clone(),
             node_name: self.settings.node_name.clone(),
-            boot_id: crate::observe::host::boot_id(&self.settings.paths),
+            boot_id: crate::host::machine::boot_id(&self.settings.paths),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             highest_epoch: book.fence.epoch,
             epoch_proof: book.fence.proof.clone(),
@@ -272,7 +275,7 @@ impl Handler for Runner {
         let mut book = self.book();
         book.fence.admit_epoch(welcome.epoch)?;
         if book.fence.raise_proven(welcome.epoch, &welcome.epoch_proof) {
-            store_fence(&self.settings.paths, &book.fence)?;
+            fence::store(&self.settings.paths, &book.fence)?;
         }
         let announced = welcome.endpoints.clone();
         self.settings.announced.send_replace(announced);
@@ -339,31 +342,6 @@ impl Handler for Runner {
 
 fn kind_of(order: &Order) -> &'static str {
     order.action.as_ref().map_or("unknown", |it| it.kind())
-}
-
-fn load_fence(paths: &Paths) -> Result<Fence, Problem> {
-    let Some(bytes) = files::read_optional(&fence_file(paths))? else {
-        return Ok(Fence::default());
-    };
-    serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::new(
-            "fence-unreadable",
-            format!("cannot parse the fence: {error}"),
-        )
-        .at(fence_file(paths).display().to_string())
-        .because("without it a stale coordinator could not be told from the current one")
-        .next("remove the file only if no old copy of the coordinator can be running")
-    })
-}
-
-fn store_fence(paths: &Paths, fence: &Fence) -> Result<(), Problem> {
-    let bytes = serde_json::to_vec(fence)
-        .map_err(|error| Problem::new("fence-unwritable", error.to_string()))?;
-    files::write_atomic(&fence_file(paths), &bytes, 0o600)
-}
-
-fn fence_file(paths: &Paths) -> std::path::PathBuf {
-    paths.state().join("fence.json")
 }
 
 fn busy(id: &str) -> Problem {

@@ -1,177 +1,112 @@
-//! Properties of an order's action that both sides rely on.
+//! The table of properties of each kind of order. The coordinator and the agent both read it.
 
 use crate::v1::order::Action;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Properties {
+    /// The name in logs, progress and the audit trail.
+    pub kind: &'static str,
+    /// It runs as a transient systemd unit, which survives a restart of the agent. Other orders are short calls inside the agent.
+    pub in_unit: bool,
+    /// It waits until the queued orders before it have finished.
+    pub queued: bool,
+    /// It is refused in a standalone etcd cluster.
+    pub needs_kubernetes: bool,
+    /// It changes nothing on the node or in the cluster, apart from completion markers.
+    pub read_only: bool,
+    /// It spends its time waiting, and the next order continues from wherever it stopped. Membership changes and package
+    /// installations always run to their end.
+    pub cancellable: bool,
+    /// It writes Kubernetes objects that the coordinator reads before it continues.
+    pub writes_objects: bool,
+    /// Its result carries a secret, so it is computed again for each delivery and never stored.
+    pub sealed_result: bool,
+}
+
+const CALL: Properties = Properties {
+    kind: "",
+    in_unit: false,
+    queued: false,
+    needs_kubernetes: false,
+    read_only: false,
+    cancellable: false,
+    writes_objects: false,
+    sealed_result: false,
+};
+
+const UNIT: Properties = Properties {
+    in_unit: true,
+    queued: true,
+    ..CALL
+};
+
 impl Action {
-    /// One word for logs, progress and the audit trail.
+    #[rustfmt::skip]
+    pub const fn properties(&self) -> Properties {
+        match self {
+            Action::Preflight(_) => Properties { kind: "preflight", read_only: true, ..UNIT },
+            Action::Install(_) => Properties { kind: "install", ..UNIT },
+            Action::CreateAuthority(_) => Properties { kind: "create-authority", ..UNIT },
+            Action::Init(_) => Properties { kind: "init", cancellable: true, ..UNIT },
+            Action::ExportJoinMaterial(_) => Properties { kind: "export-join-material", sealed_result: true, ..CALL },
+            Action::PrepareMember(_) => Properties { kind: "prepare-member", cancellable: true, ..UNIT },
+            Action::AddMember(_) => Properties { kind: "add-member", ..CALL },
+            Action::StartMember(_) => Properties { kind: "start-member", ..UNIT },
+            Action::PromoteMember(_) => Properties { kind: "promote-member", ..CALL },
+            Action::RemoveMember(_) => Properties { kind: "remove-member", ..CALL },
+            Action::FinishMember(_) => Properties { kind: "finish-member", cancellable: true, ..UNIT },
+            Action::JoinWorker(_) => Properties { kind: "join-worker", needs_kubernetes: true, cancellable: true, ..UNIT },
+            Action::ConfigureLoadBalancer(_) => Properties { kind: "configure-load-balancer", ..UNIT },
+            Action::ApplyManifests(_) => Properties { kind: "apply-manifests", needs_kubernetes: true, cancellable: true, ..UNIT },
+            Action::UploadConfig(_) => Properties { kind: "upload-config", needs_kubernetes: true, ..UNIT },
+            Action::ConfigureNode(_) => Properties { kind: "configure-node", needs_kubernetes: true, ..CALL },
+            Action::DeleteNode(_) => Properties { kind: "delete-node", needs_kubernetes: true, ..CALL },
+            Action::Reset(_) => Properties { kind: "reset", ..UNIT },
+            Action::SignClient(_) => Properties { kind: "sign-client", ..CALL },
+            // A check is needed most while another order is stuck.
+            Action::Check(_) => Properties { kind: "check", read_only: true, queued: false, ..UNIT },
+            Action::SetServingNames(_) => Properties { kind: "set-serving-names", ..UNIT },
+            Action::ProbeEndpoint(_) => Properties { kind: "probe-endpoint", read_only: true, ..CALL },
+            Action::SetClusterEndpoint(_) => Properties { kind: "set-cluster-endpoint", needs_kubernetes: true, writes_objects: true, ..CALL },
+            Action::SetNodeEndpoint(_) => Properties { kind: "set-node-endpoint", needs_kubernetes: true, ..UNIT },
+            // Not a unit, so that it does not wait for SetNodeEndpoint on the same node.
+            Action::RestartKubeProxy(_) => Properties { kind: "restart-kube-proxy", needs_kubernetes: true, writes_objects: true, ..CALL },
+            Action::RenewCertificates(_) => Properties { kind: "renew-certificates", ..UNIT },
+            Action::ApproveServing(_) => Properties { kind: "approve-serving", needs_kubernetes: true, writes_objects: true, ..CALL },
+            Action::DrainNode(_) => Properties { kind: "drain-node", needs_kubernetes: true, cancellable: true, ..UNIT },
+            Action::StopServing(_) => Properties { kind: "stop-serving", ..UNIT },
+            Action::TakeSnapshot(_) => Properties { kind: "take-snapshot", ..UNIT },
+            Action::SendSnapshot(_) => Properties { kind: "send-snapshot", read_only: true, ..CALL },
+            Action::TaintNode(_) => Properties { kind: "taint-node", needs_kubernetes: true, ..CALL },
+            Action::UntaintNode(_) => Properties { kind: "untaint-node", needs_kubernetes: true, ..CALL },
+            Action::StopNode(_) => Properties { kind: "stop-node", ..UNIT },
+            Action::StartNode(_) => Properties { kind: "start-node", ..UNIT },
+            Action::CheckStorage(_) => Properties { kind: "check-storage", cancellable: true, ..UNIT },
+            Action::RecoverMember(_) => Properties { kind: "recover-member", ..UNIT },
+            // The daemon lacks the privileges to change the packet filter.
+            Action::HandOver(_) => Properties { kind: "hand-over", ..UNIT },
+            Action::TakeDown(_) => Properties { kind: "take-down", ..UNIT },
+            // An agent that restarts has missed part of the measurement, so the drill is repeated.
+            Action::Measure(_) => Properties { kind: "measure", ..CALL },
+            Action::ReplacePod(_) => Properties { kind: "replace-pod", needs_kubernetes: true, ..CALL },
+            Action::TryPorts(_) => Properties { kind: "try-ports", read_only: true, ..CALL },
+        }
+    }
+
     pub fn kind(&self) -> &'static str {
-        match self {
-            Action::Preflight(_) => "preflight",
-            Action::Install(_) => "install",
-            Action::CreateAuthority(_) => "create-authority",
-            Action::Init(_) => "init",
-            Action::ExportJoinMaterial(_) => "export-join-material",
-            Action::PrepareMember(_) => "prepare-member",
-            Action::AddMember(_) => "add-member",
-            Action::StartMember(_) => "start-member",
-            Action::PromoteMember(_) => "promote-member",
-            Action::RemoveMember(_) => "remove-member",
-            Action::FinishMember(_) => "finish-member",
-            Action::JoinWorker(_) => "join-worker",
-            Action::ConfigureLoadBalancer(_) => "configure-load-balancer",
-            Action::ApplyManifests(_) => "apply-manifests",
-            Action::UploadConfig(_) => "upload-config",
-            Action::ConfigureNode(_) => "configure-node",
-            Action::DeleteNode(_) => "delete-node",
-            Action::Reset(_) => "reset",
-            Action::SignClient(_) => "sign-client",
-            Action::Check(_) => "check",
-            Action::SetServingNames(_) => "set-serving-names",
-            Action::ProbeEndpoint(_) => "probe-endpoint",
-            Action::SetClusterEndpoint(_) => "set-cluster-endpoint",
-            Action::SetNodeEndpoint(_) => "set-node-endpoint",
-            Action::RestartKubeProxy(_) => "restart-kube-proxy",
-            Action::RenewCertificates(_) => "renew-certificates",
-            Action::ApproveServing(_) => "approve-serving",
-            Action::DrainNode(_) => "drain-node",
-            Action::StopServing(_) => "stop-serving",
-            Action::TakeSnapshot(_) => "take-snapshot",
-            Action::SendSnapshot(_) => "send-snapshot",
-            Action::TaintNode(_) => "taint-node",
-            Action::UntaintNode(_) => "untaint-node",
-            Action::StopNode(_) => "stop-node",
-            Action::StartNode(_) => "start-node",
-            Action::CheckStorage(_) => "check-storage",
-            Action::RecoverMember(_) => "recover-member",
-            Action::HandOver(_) => "hand-over",
-            Action::TakeDown(_) => "take-down",
-            Action::Measure(_) => "measure",
-            Action::ReplacePod(_) => "replace-pod",
-            Action::TryPorts(_) => "try-ports",
-        }
+        self.properties().kind
     }
 
-    /// Whether the result carries a secret and must be computed anew on each delivery instead of being remembered.
-    pub fn result_is_sealed(&self) -> bool {
-        match self {
-            Action::ExportJoinMaterial(_) => true,
-            Action::Preflight(_)
-            | Action::Install(_)
-            | Action::CreateAuthority(_)
-            | Action::Init(_)
-            | Action::PrepareMember(_)
-            | Action::AddMember(_)
-            | Action::StartMember(_)
-            | Action::PromoteMember(_)
-            | Action::RemoveMember(_)
-            | Action::FinishMember(_)
-            | Action::JoinWorker(_)
-            | Action::ConfigureLoadBalancer(_)
-            | Action::ApplyManifests(_)
-            | Action::UploadConfig(_)
-            | Action::ConfigureNode(_)
-            | Action::DeleteNode(_)
-            | Action::Reset(_)
-            | Action::SignClient(_)
-            | Action::Check(_)
-            | Action::SetServingNames(_)
-            | Action::ProbeEndpoint(_)
-            | Action::SetClusterEndpoint(_)
-            | Action::SetNodeEndpoint(_)
-            | Action::RestartKubeProxy(_)
-            | Action::RenewCertificates(_)
-            | Action::DrainNode(_)
-            | Action::StopServing(_)
-            | Action::RecoverMember(_)
-            | Action::StopNode(_)
-            | Action::StartNode(_)
-            | Action::CheckStorage(_)
-            | Action::HandOver(_)
-            | Action::TakeDown(_)
-            | Action::Measure(_)
-            | Action::ReplacePod(_)
-            | Action::TryPorts(_)
-            | Action::TakeSnapshot(_)
-            | Action::SendSnapshot(_)
-            | Action::TaintNode(_)
-            | Action::UntaintNode(_)
-            | Action::ApproveServing(_) => false,
-        }
-    }
-
-    /// Whether it writes objects of the cluster that the coordinator then looks at before it goes on.
-    pub fn writes_objects(&self) -> bool {
-        matches!(
-            self,
-            Action::SetClusterEndpoint(_) | Action::RestartKubeProxy(_) | Action::ApproveServing(_)
-        )
-    }
-
-    /// Whether it may be ended early. These spend their time waiting, and the next order continues from wherever they stopped.
-    /// Membership changes and package installations always run to their end.
-    pub fn is_cancellable(&self) -> bool {
-        matches!(
-            self,
-            Action::Init(_)
-                | Action::PrepareMember(_)
-                | Action::FinishMember(_)
-                | Action::JoinWorker(_)
-                | Action::ApplyManifests(_)
-                | Action::DrainNode(_)
-                | Action::CheckStorage(_)
-        )
-    }
-
-    /// Whether it runs as a transient systemd unit, which survives a restart of the agent.
-    /// The others are short calls that the agent makes itself.
     pub fn runs_in_unit(&self) -> bool {
-        match self {
-            Action::Preflight(_)
-            | Action::Install(_)
-            | Action::CreateAuthority(_)
-            | Action::Init(_)
-            | Action::PrepareMember(_)
-            | Action::StartMember(_)
-            | Action::FinishMember(_)
-            | Action::JoinWorker(_)
-            | Action::ConfigureLoadBalancer(_)
-            | Action::ApplyManifests(_)
-            | Action::UploadConfig(_)
-            | Action::Reset(_)
-            | Action::Check(_)
-            | Action::SetServingNames(_)
-            | Action::SetNodeEndpoint(_)
-            | Action::DrainNode(_)
-            | Action::StopServing(_)
-            | Action::RecoverMember(_)
-            | Action::StopNode(_)
-            | Action::StartNode(_)
-            | Action::CheckStorage(_)
-            | Action::TakeDown(_)
-            // Of the daemon's own rights none would do for a packet filter.
-            | Action::HandOver(_)
-            | Action::TakeSnapshot(_)
-            | Action::RenewCertificates(_) => true,
-            Action::ExportJoinMaterial(_)
-            | Action::AddMember(_)
-            | Action::PromoteMember(_)
-            | Action::RemoveMember(_)
-            | Action::ConfigureNode(_)
-            | Action::DeleteNode(_)
-            | Action::SignClient(_)
-            | Action::ProbeEndpoint(_)
-            | Action::SetClusterEndpoint(_)
-            // Units wait for each other, and this node's own files may change meanwhile.
-            | Action::RestartKubeProxy(_)
-            | Action::SendSnapshot(_)
-            | Action::TaintNode(_)
-            | Action::UntaintNode(_)
-            // An agent that ends in the middle has missed something: its drill is repeated.
-            | Action::Measure(_)
-            | Action::ReplacePod(_)
-            | Action::TryPorts(_)
-            | Action::ApproveServing(_) => false,
-        }
+        self.properties().in_unit
+    }
+
+    pub fn is_cancellable(&self) -> bool {
+        self.properties().cancellable
+    }
+
+    pub fn result_is_sealed(&self) -> bool {
+        self.properties().sealed_result
     }
 }
 

@@ -1,7 +1,7 @@
 //! Where the local member of either distribution answers, and with which client certificate.
 
 use crate::host::files;
-use crate::kube::http::authority;
+use crate::net::http::authority;
 use crate::paths::Paths;
 use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::Problem;

@@ -1,18 +1,21 @@
 //! The calls to one member, each bounded in time.
 
 use super::{EtcdAccess, EtcdFailure, connect};
+use quorate_proto::etcd::alarm_request::AlarmAction;
+use quorate_proto::etcd::cluster_client::ClusterClient;
+use quorate_proto::etcd::kv_client::KvClient;
+use quorate_proto::etcd::lease_client::LeaseClient;
+use quorate_proto::etcd::maintenance_client::MaintenanceClient;
 use quorate_proto::etcd::{
     AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, LeaseGrantRequest,
     LeaseRevokeRequest, Member, MemberAddRequest, MemberAddResponse, MemberListRequest,
     MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
-    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, alarm_request::AlarmAction,
-    cluster_client::ClusterClient, kv_client::KvClient, lease_client::LeaseClient,
-    maintenance_client::MaintenanceClient,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 use std::future::Future;
 use std::time::Duration;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 /// Any key serves to prove that reads are linearizable; it need not exist.
 const PROBE_KEY: &[u8] = b"quorate/probe";
@@ -38,29 +41,22 @@ impl EtcdClient {
     /// What this member says of itself; the one call that a learner and a member without a leader answer too.
     pub async fn status(&self) -> Result<StatusResponse, EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.bounded(StatusRequest {}, |request| async move {
-            client.status(request).await
-        })
-        .await
+        self.bounded(client.status(StatusRequest {})).await
     }
 
     /// The members as this one knows them. `linearizable` asks for the leader's word, where etcd >= 3.5 can.
     pub async fn member_list(&self, linearizable: bool) -> Result<Vec<Member>, EtcdFailure> {
         let mut client = ClusterClient::new(self.channel.clone());
-        self.bounded(MemberListRequest { linearizable }, |request| async move {
-            client.member_list(request).await
-        })
-        .await
-        .map(|response| response.members)
+        let response = self
+            .bounded(client.member_list(MemberListRequest { linearizable }))
+            .await?;
+        Ok(response.members)
     }
 
     pub async fn alarms(&self) -> Result<Vec<AlarmMember>, EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.bounded(AlarmRequest::default(), |request| async move {
-            client.alarm(request).await
-        })
-        .await
-        .map(|response| response.alarms)
+        let response = self.bounded(client.alarm(AlarmRequest::default())).await?;
+        Ok(response.alarms)
     }
 
     /// Raises or disarms one alarm of one member.
@@ -75,12 +71,7 @@ impl EtcdClient {
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        self.bounded(
-            request,
-            |request| async move { client.alarm(request).await },
-        )
-        .await
-        .map(drop)
+        self.bounded(client.alarm(request)).await.map(drop)
     }
 
     /// Discards the history before this revision, and returns once it is gone from the database.
@@ -90,22 +81,15 @@ impl EtcdClient {
             revision,
             physical: true,
         };
-        self.bounded(
-            request,
-            |request| async move { client.compact(request).await },
-        )
-        .await
-        .map(drop)
+        self.bounded(client.compact(request)).await.map(drop)
     }
 
     /// Shrinks this member's database file. The member serves nothing meanwhile.
     pub async fn defragment(&self) -> Result<(), EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.bounded(DefragmentRequest {}, |request| async move {
-            client.defragment(request).await
-        })
-        .await
-        .map(drop)
+        self.bounded(client.defragment(DefragmentRequest {}))
+            .await
+            .map(drop)
     }
 
     /// Succeeds only while a quorum follows a leader, and once this member has applied all that was committed before.
@@ -116,12 +100,7 @@ impl EtcdClient {
             limit: 1,
             ..RangeRequest::default()
         };
-        self.bounded(
-            request,
-            |request| async move { client.range(request).await },
-        )
-        .await
-        .map(|_| ())
+        self.bounded(client.range(request)).await.map(|_| ())
     }
 
     /// What is written with a lease goes with it: when it is revoked, or after that time.
@@ -131,21 +110,14 @@ impl EtcdClient {
             ttl: i64::try_from(time.as_secs()).unwrap_or(i64::MAX),
             id: 0,
         };
-        self.bounded(request, |request| async move {
-            client.lease_grant(request).await
-        })
-        .await
-        .map(|response| response.id)
+        let response = self.bounded(client.lease_grant(request)).await?;
+        Ok(response.id)
     }
 
     pub async fn revoke(&self, lease: i64) -> Result<(), EtcdFailure> {
         let mut client = LeaseClient::new(self.channel.clone());
         let request = LeaseRevokeRequest { id: lease };
-        self.bounded(request, |request| async move {
-            client.lease_revoke(request).await
-        })
-        .await
-        .map(|_| ())
+        self.bounded(client.lease_revoke(request)).await.map(|_| ())
     }
 
     pub async fn put(&self, key: String, lease: i64) -> Result<(), EtcdFailure> {
@@ -155,9 +127,7 @@ impl EtcdClient {
             lease,
             ..PutRequest::default()
         };
-        self.bounded(request, |request| async move { client.put(request).await })
-            .await
-            .map(|_| ())
+        self.bounded(client.put(request)).await.map(|_| ())
     }
 
     /// Those that begin so and end in an ASCII letter or digit, as a majority has them.
@@ -168,12 +138,7 @@ impl EtcdClient {
             range_end: format!("{prefix}\u{7f}").into_bytes(),
             ..RangeRequest::default()
         };
-        let answer = self
-            .bounded(
-                request,
-                |request| async move { client.range(request).await },
-            )
-            .await?;
+        let answer = self.bounded(client.range(request)).await?;
         let keys = answer.kvs.into_iter().map(|it| it.key);
         Ok(keys
             .map(|it| String::from_utf8_lossy(&it).into_owned())
@@ -186,38 +151,28 @@ impl EtcdClient {
             peer_ur_ls: vec![peer_url.to_owned()],
             is_learner: true,
         };
-        self.bounded(request, |request| async move {
-            client.member_add(request).await
-        })
-        .await
+        self.bounded(client.member_add(request)).await
     }
 
     pub async fn promote(&self, id: u64) -> Result<(), EtcdFailure> {
         let mut client = ClusterClient::new(self.channel.clone());
-        self.bounded(MemberPromoteRequest { id }, |request| async move {
-            client.member_promote(request).await
-        })
-        .await
-        .map(|_| ())
+        self.bounded(client.member_promote(MemberPromoteRequest { id }))
+            .await
+            .map(|_| ())
     }
 
     pub async fn remove(&self, id: u64) -> Result<(), EtcdFailure> {
         let mut client = ClusterClient::new(self.channel.clone());
-        self.bounded(MemberRemoveRequest { id }, |request| async move {
-            client.member_remove(request).await
-        })
-        .await
-        .map(|_| ())
+        self.bounded(client.member_remove(MemberRemoveRequest { id }))
+            .await
+            .map(|_| ())
     }
 
     /// All that this member holds, as a file in pieces; the last 32 bytes are the SHA-256 of those before them. The time is for the
     /// first answer; each piece is bounded by who reads it.
     pub async fn snapshot(&self) -> Result<Streaming<SnapshotResponse>, EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.bounded(SnapshotRequest {}, |request| async move {
-            client.snapshot(request).await
-        })
-        .await
+        self.bounded(client.snapshot(SnapshotRequest {})).await
     }
 
     /// A failure in the middle of a stream.
@@ -229,23 +184,15 @@ impl EtcdClient {
     pub async fn move_leader(&self, target: u64) -> Result<(), EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
         let request = MoveLeaderRequest { target_id: target };
-        self.bounded(request, |request| async move {
-            client.move_leader(request).await
-        })
-        .await
-        .map(|_| ())
+        self.bounded(client.move_leader(request)).await.map(|_| ())
     }
 
-    async fn bounded<Q, R, F>(
+    async fn bounded<R>(
         &self,
-        message: Q,
-        call: impl FnOnce(Request<Q>) -> F,
-    ) -> Result<R, EtcdFailure>
-    where
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
+        call: impl Future<Output = Result<Response<R>, Status>>,
+    ) -> Result<R, EtcdFailure> {
         // Giving up drops the call, which resets its stream: etcd stops waiting as well.
-        match tokio::time::timeout(self.within, call(Request::new(message))).await {
+        match tokio::time::timeout(self.within, call).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(EtcdFailure::from_status(&status, &self.member)),
             Err(_) => Err(EtcdFailure::NoAnswer {

@@ -169,6 +169,12 @@ fn unreachable_cause(text: &str) -> &'static str {
     "the member is down, restarts, or cannot be reached"
 }
 
+impl From<EtcdFailure> for Problem {
+    fn from(failure: EtcdFailure) -> Self {
+        failure.problem()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -38,8 +38,8 @@ pub fn too_old(what: String) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::fault_injection;
     use crate::host::tool::Output;
-    use crate::host::trial;
 
     #[tokio::test]
     async fn an_etcd_without_learners_is_refused() {
@@ -51,17 +51,17 @@ mod tests {
             ("4.0.0", false),
             ("", false),
         ] {
-            let output = Output {
-                stdout: format!("etcd Version: {version}\nGit SHA: Not provided\n"),
-                ..Output::default()
-            };
-            let programs = trial::Programs {
+            let output = Output::fake(
+                0,
+                format!("etcd Version: {version}\nGit SHA: Not provided\n"),
+            );
+            let programs = fault_injection::Programs {
                 only_reads: |_| true,
                 play: Box::new(move |_, _| Some(output.clone())),
             };
-            trial::begin(programs, None);
+            fault_injection::begin(programs, None);
             let code = require_installed().await.err().map(|problem| problem.code);
-            trial::end();
+            fault_injection::end();
             assert_eq!(
                 code.as_deref(),
                 refused.then_some("etcd-too-old"),

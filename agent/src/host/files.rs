@@ -7,11 +7,14 @@ mod tree;
 pub use tree::{entries, is_relocated, remove_entries, remove_if_empty, remove_tree};
 
 #[cfg(test)]
-use super::trial;
+use super::fault_injection;
+use crate::context::Context;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::Problem;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use std::fs::{self, File, Metadata};
+use std::io::{BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
@@ -37,30 +40,27 @@ pub fn read_text(path: &Path) -> Result<String, Problem> {
 /// Replaces the file at once or not at all; makes missing folders (0755, or 0700 under a 0600 file).
 pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Problem> {
     #[cfg(test)]
-    trial::effect(format!("write {}", path.display()))?;
+    fault_injection::effect(format!("write {}", path.display()))?;
     let folder = path.parent().unwrap_or(Path::new("/"));
     make_folder(folder, if mode & 0o077 == 0 { 0o700 } else { 0o755 })?;
-    let fail = |error: std::io::Error| io("write", path, &error);
-    let mut file = tempfile::Builder::new()
-        .prefix(TEMPORARY)
-        .permissions(fs::Permissions::from_mode(mode))
-        .tempfile_in(folder)
-        .map_err(fail)?;
-    file.write_all(content).map_err(fail)?;
-    // The builder's mode passes through the umask; the asked mode is exact.
-    file.as_file()
-        .set_permissions(fs::Permissions::from_mode(mode))
-        .map_err(fail)?;
-    file.as_file().sync_all().map_err(fail)?;
-    file.persist(path).map_err(|error| fail(error.error))?;
-    sync_folder(folder)
+    replace(path, content, mode, None)
 }
 
 /// [`write_atomic`] with mode and owner of a file that is there already, often the one that is replaced.
 pub fn write_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Problem> {
     #[cfg(test)]
-    trial::effect(format!("write {}", path.display()))?;
+    fault_injection::effect(format!("write {}", path.display()))?;
     let meta = fs::metadata(like).map_err(|error| io("look at", like, &error))?;
+    replace(path, content, meta.mode() & 0o7777, Some(&meta))
+}
+
+/// Writes a private temporary file, gives it its owner and mode, and renames it to `path`.
+fn replace(
+    path: &Path,
+    content: &[u8],
+    mode: u32,
+    owner: Option<&Metadata>,
+) -> Result<(), Problem> {
     let folder = path.parent().unwrap_or(Path::new("/"));
     let fail = |error: std::io::Error| io("write", path, &error);
     let mut file = tempfile::Builder::new()
@@ -70,13 +70,33 @@ pub fn write_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Proble
         .map_err(fail)?;
     file.write_all(content).map_err(fail)?;
     // The owner first: the mode may let a group in.
-    fchown(file.as_file(), Some(meta.uid()), Some(meta.gid())).map_err(fail)?;
+    if let Some(owner) = owner {
+        fchown(file.as_file(), Some(owner.uid()), Some(owner.gid())).map_err(fail)?;
+    }
+    // The builder's mode passes through the umask; the asked mode is exact.
     file.as_file()
-        .set_permissions(fs::Permissions::from_mode(meta.mode() & 0o7777))
+        .set_permissions(fs::Permissions::from_mode(mode))
         .map_err(fail)?;
     file.as_file().sync_all().map_err(fail)?;
     file.persist(path).map_err(|error| fail(error.error))?;
     sync_folder(folder)
+}
+
+/// The path with `suffix` appended to its last component.
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// The SHA-256 digest of everything in `reader`, in hexadecimal.
+pub fn sha256(reader: impl Read) -> std::io::Result<String> {
+    let mut hash = Sha256::new();
+    std::io::copy(
+        &mut BufReader::with_capacity(1024 * 1024, reader),
+        &mut hash,
+    )?;
+    Ok(hex::encode(hash.finalize()))
 }
 
 /// [`write_like`], unless `like` is a symbolic link: then `path` becomes a link to the same target. Both must be in one directory.
@@ -93,7 +113,7 @@ pub fn write_or_link_like(path: &Path, like: &Path, content: &[u8]) -> Result<()
 /// Moves a file or a directory durably. A file that moves to another mount is copied and then removed.
 pub fn rename(from: &Path, to: &Path) -> Result<(), Problem> {
     #[cfg(test)]
-    trial::effect(format!("rename {}", from.display()))?;
+    fault_injection::effect(format!("rename {}", from.display()))?;
     match fs::rename(from, to) {
         Ok(()) => sync_folder(to.parent().unwrap_or(Path::new("/"))),
         Err(error) if error.kind() == ErrorKind::CrossesDevices && from.is_file() => {
@@ -134,7 +154,7 @@ pub fn make_folder(folder: &Path, mode: u32) -> Result<(), Problem> {
 
 pub fn remove(path: &Path) -> Result<(), Problem> {
     #[cfg(test)]
-    trial::removal(path)?;
+    fault_injection::removal(path)?;
     match fs::remove_file(path) {
         Ok(()) => sync_folder(path.parent().unwrap_or(Path::new("/"))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -239,6 +259,28 @@ fn io(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
         return problem.because("the file system is read-only");
     }
     problem
+}
+
+/// The nearest folder that is there: what will be made below it lies on the same file system.
+pub fn nearest_existing(path: PathBuf) -> PathBuf {
+    path.ancestors()
+        .find(|folder| folder.is_dir())
+        .map_or_else(|| PathBuf::from("/"), Path::to_path_buf)
+}
+
+/// Returns whether the file changed.
+pub fn write_config(context: &Context, path: &str, text: &str) -> Result<bool, Problem> {
+    let wrote = write_if_changed(&context.paths.at(path), text.as_bytes(), 0o644)?;
+    if wrote {
+        context.say(format!("wrote {path}"));
+    }
+    Ok(wrote)
+}
+
+/// Writes one of the agent's own records, readable by its owner only.
+pub fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Problem> {
+    let bytes = serde_json::to_vec(value).map_err(|error| io("write", path, &error.into()))?;
+    write_atomic(path, &bytes, 0o600)
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ pub use journal::{Unit, read as journal};
 pub use pods::{Attempt, Container, read as container};
 pub use redact::redact;
 
-use crate::paths::Paths;
 use std::collections::VecDeque;
 
 /// The most lines in one page.
@@ -58,17 +57,6 @@ impl Page {
 pub async fn unit_tail(unit: &str, lines: usize) -> Vec<String> {
     let page = journal(Unit::Named(unit), Range::Last(lines)).await;
     page.unwrap_or_default().texts()
-}
-
-/// The last lines of a container's log, for an error message. If the newest attempt has not written anything yet, they are those of
-/// the previous attempt. Empty if there is no log.
-pub fn container_tail(paths: &Paths, which: Container<'_>, lines: usize) -> Vec<String> {
-    [Attempt::Newest, Attempt::Previous]
-        .into_iter()
-        .filter_map(|attempt| container(paths, which, attempt, Range::Last(lines)).ok())
-        .find(|page| !page.lines.is_empty())
-        .unwrap_or_default()
-        .texts()
 }
 
 /// Builds a page from raw messages, keeping the newest lines that fit.

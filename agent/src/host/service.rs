@@ -87,3 +87,12 @@ async fn systemctl(arguments: &[&str]) -> Result<(), Problem> {
         .await
         .map(|_| ())
 }
+
+/// Stops the unit and keeps it from starting at boot.
+pub async fn stop_and_disable(unit: &str) -> Result<(), Problem> {
+    stop(unit).await?;
+    if property(unit, "LoadState").await? == "loaded" {
+        disable(unit).await?;
+    }
+    Ok(())
+}

@@ -27,6 +27,16 @@ pub struct Output {
 }
 
 impl Output {
+    /// The result of a fake program.
+    #[cfg(test)]
+    pub fn fake(code: i32, stdout: impl Into<String>) -> Self {
+        Output {
+            code,
+            stdout: stdout.into(),
+            stderr: String::new(),
+        }
+    }
+
     pub fn success(&self) -> bool {
         self.code == 0
     }
@@ -87,7 +97,7 @@ impl<'a> Tool<'a> {
     pub async fn run(self) -> Result<Output, Problem> {
         #[cfg(test)]
         if let Some(played) =
-            super::trial::program(&self.program, &self.arguments, self.input.as_deref())
+            super::fault_injection::program(&self.program, &self.arguments, self.input.as_deref())
         {
             return played;
         }

@@ -2,14 +2,13 @@
 //! node knows for sure what others can see of it.
 
 use crate::host::boot_clock;
-use crate::kube::http::{Call, Connection, Content, Target};
 use crate::kube::kubeconfig::Kubeconfig;
-use crate::kube::objects::life;
-use crate::orders::kubeadm::ready::kubelet_health;
+use crate::kube::kubelet_probe::kubelet_health;
+use crate::kube::objects::nodes;
+use crate::net::http::{Call, Connection, Content, Target};
 use crate::paths::Paths;
 use hyper::Method;
 use jiff::Timestamp;
-use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::{Endpoint, Problem};
 use rand::seq::SliceRandom;
 use serde_json::json;
@@ -70,10 +69,7 @@ async fn ask(
     let kubelets = config
         .endpoint()
         .ok_or_else(|| Problem::new("kubeconfig", "no server").at("kubelet.conf"))?;
-    let pair = Some((config.certificate_pem.as_str(), config.key_pem.as_str()));
-    let tls = plain_https_client_config(&config.authority_pem, pair)
-        .map_err(|error| Problem::new("kubeconfig", error.to_string()).at("kubelet.conf"))?;
-    let tls = Arc::new(tls);
+    let tls = config.tls().map_err(|it| it.at("kubelet.conf"))?;
     let mut asked = JoinSet::new();
     for (turn, (host, port)) in (0..).zip(places(kubelets, others)) {
         let (node, tls) = (node.to_owned(), Arc::clone(&tls));
@@ -109,7 +105,7 @@ async fn patch(target: &Target, node: &str, within: Duration) -> Result<(), Prob
     let mut connection = Connection::open(target, within).await?;
     let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S.%6fZ");
     let patch = json!({"spec": {"renewTime": now.to_string()}});
-    let path = life::lease_path(node);
+    let path = nodes::lease_path(node);
     let call = Call {
         method: Method::PATCH,
         body: Some((Content::MergePatch, patch.to_string().into_bytes().into())),
@@ -142,7 +138,7 @@ mod tests {
     #[tokio::test]
     async fn a_control_plane_takes_the_renewal_when_the_endpoint_is_gone() {
         let api = FakeApi::start().await;
-        let path = life::lease_path("w1");
+        let path = nodes::lease_path("w1");
         api.put(&path, json!({"metadata": {}, "spec": {"renewTime": "old"}}));
         let renewed = || api.get(&path)["spec"]["renewTime"] != "old";
         let (host, port) = server_of(&api.paths.kubernetes().join("admin.conf"))

@@ -1,17 +1,18 @@
 //! Stops what the kubelet runs on this node, and lets it run again. Static pods go on: nobody takes them over, and etcd is safe by its
 //! own quorum. Everything here is safe to be cut short and done again.
 
-use super::terms;
+use super::record;
+use crate::containerd::{self, live_tasks};
 use crate::host::service;
 use crate::host::tool::{Output, Tool};
-use crate::marks;
+use crate::kubeadm::kubelet;
 use crate::paths::Paths;
+use crate::state::markers;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
 
-const KUBELET: &str = "kubelet.service";
 /// The kubelet has nothing to wait for when it stops; one that hangs is killed.
 const KUBELET_STOPS: Duration = Duration::from_millis(1_500);
 /// One look, or one signal.
@@ -21,43 +22,43 @@ const AT_ONCE: usize = 8;
 
 /// In this order: nobody starts the kubelet any more, it stops, and so nobody starts its containers any more, which are killed.
 pub async fn stop(paths: &Paths, node: &str) -> Result<(), Problem> {
-    terms::forbid(paths)?;
+    record::forbid(paths)?;
     // The pods are killed even if the kubelet did not stop: another node may be about to run them.
     let stopped = stop_kubelet().await;
     kill_all(&victims(paths, node).await?).await.and(stopped)
 }
 
-/// Only after [`terms::allow`] does the kubelet of a worker start.
+/// Only after [`record::allow`] does the kubelet of a worker start.
 pub async fn start(paths: &Paths) -> Result<(), Problem> {
-    terms::allow(paths)?;
+    record::allow(paths)?;
     // A node that has left its cluster has nothing to run.
     match paths.kubernetes().join("kubelet.conf").exists() && !is_kept_down(paths).await {
-        true => service::start(KUBELET).await,
+        true => service::start(kubelet::UNIT).await,
         false => Ok(()),
     }
 }
 
 /// By `quorate cluster stop`. A start enables the unit first, and takes the mark back only when the kubelet runs.
 async fn is_kept_down(paths: &Paths) -> bool {
-    marks::load(paths).is_ok_and(|it| !it.stopped.is_empty())
-        && service::property(KUBELET, "UnitFileState")
+    markers::load(paths).is_ok_and(|it| !it.stopped.is_empty())
+        && service::property(kubelet::UNIT, "UnitFileState")
             .await
             .is_ok_and(|it| it == "disabled")
 }
 
 pub async fn remains(paths: &Paths, node: &str) -> bool {
-    let stopped = service::active_state(KUBELET).await;
+    let stopped = service::active_state(kubelet::UNIT).await;
     let stopped = stopped.is_ok_and(|it| matches!(it.as_str(), "inactive" | "failed"));
     !stopped || !victims(paths, node).await.is_ok_and(|it| it.is_empty())
 }
 
 async fn stop_kubelet() -> Result<(), Problem> {
-    let stop = Tool::new("systemctl").args(["stop", KUBELET]);
+    let stop = Tool::new("systemctl").args(["stop", kubelet::UNIT]);
     if stop.timeout(KUBELET_STOPS).ok().await.is_ok() {
         return Ok(());
     }
     // The whole unit, because the option that selects its main process was renamed in systemd 252.
-    let kill = ["kill", "--signal=KILL", KUBELET];
+    let kill = ["kill", "--signal=KILL", kubelet::UNIT];
     Tool::new("systemctl")
         .args(kill)
         .timeout(KUBELET_STOPS)
@@ -68,7 +69,7 @@ async fn stop_kubelet() -> Result<(), Problem> {
 
 /// Every container of a pod that runs, but those of static pods.
 async fn victims(paths: &Paths, node: &str) -> Result<BTreeSet<String>, Problem> {
-    let mut running = running(&ctr(&["tasks", "ls"]).ok().await?.stdout);
+    let mut running = live_tasks(&ctr(&["tasks", "ls"]).ok().await?.stdout);
     for (namespace, name) in static_pods(paths) {
         let filter = format!(
             "labels.\"io.kubernetes.pod.namespace\"=={namespace},labels.\"io.kubernetes.pod.name\"=={name}-{node}"
@@ -107,20 +108,7 @@ async fn kill_all(ids: &BTreeSet<String>) -> Result<(), Problem> {
 }
 
 fn ctr(arguments: &[&str]) -> Tool<'static> {
-    Tool::new("ctr")
-        .args(["--namespace", "k8s.io"])
-        .args(arguments.iter().copied())
-        .timeout(CTR)
-}
-
-/// Of the table TASK, PID, STATUS: everything that is not over.
-fn running(table: &str) -> BTreeSet<String> {
-    let rows = table.lines().skip(1).filter_map(|line| {
-        let mut words = line.split_whitespace();
-        let (id, status) = (words.next()?, words.nth(1)?);
-        (status != "STOPPED").then(|| id.to_owned())
-    });
-    rows.collect()
+    containerd::ctr(arguments).timeout(CTR)
 }
 
 /// Namespace and name of what lies in the kubelet's folder of manifests.
@@ -141,7 +129,7 @@ fn static_pods(paths: &Paths) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::{files, trial};
+    use crate::host::{fault_injection, files};
 
     #[tokio::test]
     async fn the_kubelet_of_a_stopped_cluster_stays_down() {
@@ -156,21 +144,17 @@ mod tests {
                 files::make_folder(&folder, 0o700).unwrap();
             }
             files::write_atomic(&paths.kubernetes().join("kubelet.conf"), b"", 0o600).unwrap();
-            marks::update(&paths, |marks| marks.stopped = stopped.into()).unwrap();
-            let said = Output {
-                code: 0,
-                stdout: unit.into(),
-                stderr: String::new(),
-            };
-            let programs = trial::Programs {
+            markers::update(&paths, |marks| marks.stopped = stopped.into()).unwrap();
+            let said = Output::fake(0, unit);
+            let programs = fault_injection::Programs {
                 only_reads: |words| !words.contains(&"start"),
                 play: Box::new(move |_, _| Some(said.clone())),
             };
-            trial::begin(programs, None);
+            fault_injection::begin(programs, None);
             start(&paths).await.unwrap();
-            let effects = trial::end().effects;
+            let effects = fault_injection::end().effects;
             assert_eq!(
-                effects.iter().any(|it| it.contains(KUBELET)),
+                effects.iter().any(|it| it.contains(kubelet::UNIT)),
                 starts,
                 "{stopped:?} {unit}"
             );
@@ -181,11 +165,11 @@ mod tests {
     fn what_runs_by_ctrs_table() {
         let table = "TASK    PID    STATUS    \nab1     12     RUNNING\ncd2     0      STOPPED\nef3     13     PAUSED\n";
         assert_eq!(
-            running(table),
+            live_tasks(table),
             BTreeSet::from(["ab1".to_owned(), "ef3".to_owned()])
         );
-        assert!(running("TASK    PID    STATUS    \n").is_empty());
-        assert!(running("").is_empty());
+        assert!(live_tasks("TASK    PID    STATUS    \n").is_empty());
+        assert!(live_tasks("").is_empty());
     }
 
     #[test]
@@ -211,23 +195,19 @@ mod tests {
             let play = move |words: &[&str], _: &str| {
                 let (code, stdout) = match words {
                     // systemd 249 knows no --kill-whom.
-                    ["systemctl", "kill", "--signal=KILL", KUBELET] if kill_works => (0, ""),
+                    ["systemctl", "kill", "--signal=KILL", kubelet::UNIT] if kill_works => (0, ""),
                     ["systemctl", ..] => (1, ""),
                     _ => (0, "TASK PID STATUS\nweb 7 RUNNING\n"),
                 };
-                Some(Output {
-                    code,
-                    stdout: stdout.into(),
-                    stderr: String::new(),
-                })
+                Some(Output::fake(code, stdout))
             };
-            let programs = trial::Programs {
+            let programs = fault_injection::Programs {
                 only_reads: |_| false,
                 play: Box::new(play),
             };
-            trial::begin(programs, None);
+            fault_injection::begin(programs, None);
             let stopped = stop(&Paths::under(root.path()), "w1").await;
-            let effects = trial::end().effects;
+            let effects = fault_injection::end().effects;
             assert_eq!(stopped.is_ok(), kill_works);
             assert!(effects.iter().any(|it| it.ends_with("SIGKILL web")));
         }

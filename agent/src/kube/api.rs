@@ -1,13 +1,11 @@
 //! The API server of this host, called as the administrator that kubeadm made (`admin.conf`).
 
-use super::http::{Answer, CLOSED, Call, Connection, Content, TOO_LARGE, Target};
 use super::kubeconfig::{self, Kubeconfig};
+use crate::net::http::{Answer, CLOSED, Call, Connection, Content, TOO_LARGE, Target};
 use crate::paths::Paths;
 use hyper::Method;
-use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A healthy API server of this very host answers within milliseconds; under the load of a start, within seconds.
@@ -39,14 +37,8 @@ pub fn local_endpoint(paths: &Paths) -> Result<(String, u16), Problem> {
 pub fn target(paths: &Paths) -> Result<Target, Problem> {
     let admin = Kubeconfig::read(&paths.kubernetes().join("admin.conf"))?;
     let (host, port) = local_endpoint(paths)?;
-    let pair = Some((admin.certificate_pem.as_str(), admin.key_pem.as_str()));
-    let config = plain_https_client_config(&admin.authority_pem, pair)
-        .map_err(|error| Problem::new("kubeconfig", error.to_string()).at("admin.conf"))?;
-    Ok(Target {
-        host,
-        port,
-        tls: Arc::new(config),
-    })
+    let tls = admin.tls().map_err(|it| it.at("admin.conf"))?;
+    Ok(Target { host, port, tls })
 }
 
 /// From the API server's memory, where nothing has to be newer: each read from etcd waits for a quorum.
@@ -107,7 +99,7 @@ impl Api {
     async fn call(&mut self, call: Call<'_>) -> Result<Answer, Problem> {
         #[cfg(test)]
         if call.method != Method::GET {
-            crate::host::trial::effect(format!("{} {}", call.method, call.path))?;
+            crate::host::fault_injection::effect(format!("{} {}", call.method, call.path))?;
         }
         if let Some(connection) = self.connection.as_mut() {
             match connection.call(call.clone(), CALL_TIMEOUT).await {
@@ -193,19 +185,13 @@ impl Api {
 
     async fn get_one(&mut self, path: &str) -> Result<Option<Value>, Problem> {
         let answer = self.call(Call::get(path)).await?;
-        match answer.status {
-            404 => Ok(None),
-            _ => object(path, answer).map(Some),
-        }
+        object_unless(&[404], path, answer)
     }
 
     /// Ok(None): there is one of that name already.
     pub async fn create(&mut self, path: &str, body: &Value) -> Result<Option<Value>, Problem> {
         let answer = self.send(Method::POST, path, Content::Json, body).await?;
-        match answer.status {
-            409 => Ok(None),
-            _ => object(path, answer).map(Some),
-        }
+        object_unless(&[409], path, answer)
     }
 
     /// Ok(None): it was changed meanwhile; read it anew.
@@ -213,10 +199,7 @@ impl Api {
         let answer = self
             .send(Method::PATCH, path, Content::MergePatch, patch)
             .await?;
-        match answer.status {
-            409 => Ok(None),
-            _ => object(path, answer).map(Some),
-        }
+        object_unless(&[409], path, answer)
     }
 
     /// Returns whether it was there.
@@ -226,10 +209,7 @@ impl Api {
             ..Call::get(path)
         };
         let answer = self.call(call).await?;
-        match answer.status {
-            404 => Ok(false),
-            _ => object(path, answer).map(|_| true),
-        }
+        Ok(object_unless(&[404], path, answer)?.is_some())
     }
 
     /// With options in the body; Ok(false): it was not there, or the options were for another object of this name.
@@ -237,10 +217,7 @@ impl Api {
         let answer = self
             .send(Method::DELETE, path, Content::Json, options)
             .await?;
-        match answer.status {
-            404 | 409 => Ok(false),
-            _ => object(path, answer).map(|_| true),
-        }
+        Ok(object_unless(&[404, 409], path, answer)?.is_some())
     }
 
     async fn send(
@@ -250,21 +227,23 @@ impl Api {
         content: Content,
         body: &Value,
     ) -> Result<Answer, Problem> {
-        let bytes = serde_json::to_vec(body)
-            .map_err(|error| Problem::new("api-refused", error.to_string()).at(path))?;
         let call = Call {
             method,
-            body: Some((content, bytes.into())),
+            body: Some((content, body.to_string().into())),
             ..Call::get(path)
         };
         self.call(call).await
     }
 }
 
-fn object(path: &str, answer: Answer) -> Result<Value, Problem> {
+/// The object in the answer, or `None` for one of the `expected` error statuses.
+fn object_unless(expected: &[u16], path: &str, answer: Answer) -> Result<Option<Value>, Problem> {
+    if expected.contains(&answer.status) {
+        return Ok(None);
+    }
     let value: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     if answer.success() {
-        return Ok(value);
+        return Ok(Some(value));
     }
     // A Status object; its message names objects, never their content.
     let message = value["message"].as_str().unwrap_or("no reason given");
@@ -288,15 +267,22 @@ mod tests {
 
     #[test]
     fn tells_why_it_was_refused() {
-        let problem =
-            object("/api", answer(403, r#"{"message":"nodes is forbidden"}"#)).unwrap_err();
+        let problem = object_unless(
+            &[],
+            "/api",
+            answer(403, r#"{"message":"nodes is forbidden"}"#),
+        )
+        .unwrap_err();
         assert_eq!(
             problem.what,
             "the API server answered 403: nodes is forbidden"
         );
-        let problem = object("/api", answer(502, "<html>")).unwrap_err();
+        let problem = object_unless(&[], "/api", answer(502, "<html>")).unwrap_err();
         assert_eq!(problem.what, "the API server answered 502: no reason given");
-        assert_eq!(object("/api", answer(200, r#"{"a":1}"#)).unwrap()["a"], 1);
+        assert_eq!(
+            object_unless(&[], "/api", answer(200, r#"{"a":1}"#)),
+            Ok(Some(serde_json::json!({"a": 1})))
+        );
     }
 
     #[tokio::test]

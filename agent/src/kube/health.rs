@@ -5,9 +5,9 @@
 
 pub mod dns;
 pub mod findings;
-pub mod pod;
 #[cfg(test)]
-pub mod samples;
+pub mod fixtures;
+pub mod pod;
 pub mod workload;
 
 /// Log lines quoted in an error.

@@ -3,9 +3,12 @@
 use crate::host::files;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::Problem;
+use rustls::ClientConfig;
 use serde::Deserialize;
 use std::path::Path;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const HTTPS_PORT: u16 = 443;
@@ -92,6 +95,15 @@ impl Kubeconfig {
         })
     }
 
+    /// A TLS configuration that trusts the file's CA and presents its client certificate.
+    pub fn tls(&self) -> Result<Arc<ClientConfig>, Problem> {
+        let pair = Some((self.certificate_pem.as_str(), self.key_pem.as_str()));
+        let config = plain_https_client_config(&self.authority_pem, pair);
+        config
+            .map(Arc::new)
+            .map_err(|error| Problem::new("kubeconfig", error.to_string()))
+    }
+
     /// Host and port of the server.
     pub fn endpoint(&self) -> Option<(String, u16)> {
         split_url(&self.server)
@@ -109,18 +121,9 @@ pub fn server_of(path: &Path) -> Result<Option<(String, u16)>, Problem> {
 fn parse(text: &str) -> Result<Kubeconfig, String> {
     // The parser's own message may quote a line, and lines hold keys.
     let file: File = serde_saphyr::from_str(text).map_err(|_| "not a kubeconfig".to_owned())?;
-    let context = find(
-        &file.contexts,
-        |it| it.name == file.current_context,
-        "context",
-    )?;
-    let cluster = find(
-        &file.clusters,
-        |it| it.name == context.context.cluster,
-        "cluster",
-    )?;
-    let user = find(&file.users, |it| it.name == context.context.user, "user")?;
-    let (cluster, user) = (&cluster.cluster, &user.user);
+    let (context, cluster) = current(&file.contexts, &file.clusters, &file.current_context)?;
+    let user = find(&file.users, |it| it.name == context.user, "user")?;
+    let user = &user.user;
     let key = pem(&user.client_key_data, &user.client_key, "client key")?;
     Ok(Kubeconfig {
         server: cluster.server.clone(),
@@ -216,17 +219,17 @@ pub fn server_under(text: &str, authority_pem: &str) -> Option<String> {
 }
 
 fn current_cluster(file: &Places) -> Result<&Cluster, String> {
-    let context = find(
-        &file.contexts,
-        |it| it.name == file.current_context,
-        "context",
-    )?;
-    let cluster = find(
-        &file.clusters,
-        |it| it.name == context.context.cluster,
-        "cluster",
-    )?;
-    Ok(&cluster.cluster)
+    Ok(current(&file.contexts, &file.clusters, &file.current_context)?.1)
+}
+
+fn current<'a>(
+    contexts: &'a [NamedContext],
+    clusters: &'a [NamedCluster],
+    name: &str,
+) -> Result<(&'a ContextOf, &'a Cluster), String> {
+    let context = &find(contexts, |it| it.name == name, "context")?.context;
+    let cluster = find(clusters, |it| it.name == context.cluster, "cluster")?;
+    Ok((context, &cluster.cluster))
 }
 
 /// The servers of all clusters but the current context's, with their names.

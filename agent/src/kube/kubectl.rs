@@ -1,8 +1,8 @@
 //! kubectl with the administrator's file, against the API server of this host and not through the endpoint.
 
 use super::api::local_endpoint;
-use super::http::authority;
 use crate::host::tool::Tool;
+use crate::net::http::authority;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 

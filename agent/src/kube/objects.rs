@@ -1,18 +1,17 @@
-//! Objects of the cluster that hold its endpoint: how they are read, and what change brings them to another one. Pure.
+//! Reads Kubernetes objects and builds patches for them.
 //!
-//! - [`kubeadm_config`], [`cluster_info`], [`kube_proxy`]: in the order in which an endpoint moves through them;
-//! - [`outside`]: settings of others; [`tokens`]: which bootstrap tokens sign; [`serving_requests`]: what kubelets ask for;
-//! - [`life`]: whether a node lives, and the taint of one that does not; [`pods`]: what is freed then.
+//! An endpoint change updates [`kubeadm_config`], [`cluster_info`] and [`kube_proxy`], in that order.
 
 pub mod cluster_info;
+pub mod cni_settings;
 pub mod kube_proxy;
 pub mod kubeadm_config;
-pub mod life;
-pub mod outside;
+pub mod nodes;
 pub mod pods;
-pub mod serving_requests;
+pub mod serving_csrs;
 pub mod tokens;
 
+use crate::json::array;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -36,4 +35,17 @@ fn unusable(path: &str, reason: impl Into<String>) -> Problem {
     .at(path)
     .because("it was not written by kubeadm, or was edited by hand")
     .next("compare it with what `kubeadm init phase` writes, and correct it")
+}
+
+/// The condition of this type in the status of a pod or a node, or null.
+pub fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
+    let mut conditions = array(&status["conditions"]).iter();
+    conditions
+        .find(|it| it["type"] == kind)
+        .unwrap_or(&Value::Null)
+}
+
+/// Whether the Ready condition of a Pod or a Node is true.
+pub fn is_ready(object: &Value) -> bool {
+    condition(&object["status"], "Ready")["status"] == "True"
 }

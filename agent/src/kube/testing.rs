@@ -241,3 +241,10 @@ fn merge(object: &mut Value, patch: &Value) {
         }
     }
 }
+
+/// A kubeconfig without credentials whose current context points to `server`.
+pub fn kubeconfig_for(server: &str) -> String {
+    format!(
+        "clusters:\n- cluster:\n    server: {server}\n  name: c\ncontexts:\n- context: {{cluster: c, user: u}}\n  name: x\ncurrent-context: x\n"
+    )
+}

@@ -1,7 +1,7 @@
 //! Dials one endpoint: TCP, TLS with our own configuration, HTTP/2 with keep-alive.
 
 use super::failure::Failure;
-use crate::identity::AgentIdentity;
+use crate::state::identity::AgentIdentity;
 use hyper_util::rt::TokioIo;
 use quorate_pki::{Hot, PkiError, TlsMaterial};
 use quorate_proto::limits::{KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS};
@@ -127,7 +127,7 @@ pub async fn beside(identity: &AgentIdentity) -> Result<(String, Channel), Failu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Answers, Coordinator, agent_identity, authority};
+    use crate::testing::fake_coordinator::{Answers, Coordinator, agent_identity, authority};
 
     #[tokio::test]
     async fn each_dial_shows_the_certificate_of_its_moment() {

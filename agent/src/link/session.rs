@@ -1,11 +1,11 @@
 //! One session, from hello to its end.
 
 use super::failure::Failure;
-use super::greeting::{Greeted, greet};
-use super::unchanged::Unchanged;
-use super::{End, Handler, Link, LinkState, logs, telling};
+use super::handshake::{Greeted, ended, greet, wrap};
+use super::report_delta::Unchanged;
+use super::{End, Handler, Link, LinkState, logs, supersede};
 use crate::host::boot_clock;
-use crate::journal::now_ms;
+use crate::host::clock::now_ms;
 use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS};
 use quorate_proto::v1::agent_message::Message as Ours;
 use quorate_proto::v1::coordinator_message::Message as Theirs;
@@ -29,8 +29,6 @@ use tonic::transport::Channel;
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time for a goodbye to leave.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Messages handed to the transport ahead of the network: few, so that backpressure is felt early.
-pub(super) const SEND_QUEUE: usize = 4;
 /// Messages taken out of the outbox ahead of the transport.
 const READY_QUEUE: usize = 16;
 /// An observation that hangs is given up, or the node would be silent for ever.
@@ -115,8 +113,8 @@ pub(super) async fn run<H: Handler>(
     if let Err(problem) = link.handler.welcome(&welcome) {
         return End::Failed(problem.at(endpoint).into());
     }
-    if telling::is_of_a_newer_tenure(before, welcome.epoch) {
-        tokio::spawn(telling::tell_others(link, endpoint, ends.stop.clone()));
+    if supersede::is_of_a_newer_tenure(before, welcome.epoch) {
+        tokio::spawn(supersede::tell_others(link, endpoint, ends.stop.clone()));
     }
     link.handler.changed(&LinkState::Connected {
         endpoint: endpoint.to_owned(),
@@ -408,12 +406,6 @@ fn bounded(asked: u32, usual: u32, (low, high): (u32, u32)) -> u32 {
     }
 }
 
-pub(super) fn wrap(message: Ours) -> AgentMessage {
-    AgentMessage {
-        message: Some(message),
-    }
-}
-
 fn silent(endpoint: &str) -> Problem {
     Problem::new(
         "coordinator-unreachable",
@@ -422,8 +414,4 @@ fn silent(endpoint: &str) -> Problem {
     .at(endpoint)
     .because("the coordinator is overloaded or hangs")
     .next("on the coordinator's machine: journalctl -u quorate-coordinator")
-}
-
-pub(super) fn ended(endpoint: &str) -> Problem {
-    Problem::new("session-ended", "the coordinator closed the session").at(endpoint)
 }

@@ -1,10 +1,10 @@
 //! Every certificate of the cluster on this node. Files are read once; after that a report costs a look at each.
 
-mod judge;
-mod places;
+mod inspect;
+mod locations;
 
 use crate::paths::Paths;
-use places::Source;
+use locations::Source;
 use quorate_proto::v1::CertificateInfo;
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +22,7 @@ pub struct Memory {
 
 impl Memory {
     pub fn view(&mut self, paths: &Paths) -> Vec<CertificateInfo> {
-        let sources = places::of_node(paths);
+        let sources = locations::of_node(paths);
         self.known
             .retain(|path, _| sources.iter().any(|it| it.path == *path));
         sources
@@ -41,7 +41,7 @@ impl Memory {
         match self.known.get(&source.path) {
             Some((known, info)) if *known == stamps => Some(info.clone()),
             Some(_) | None => {
-                let info = judge::judge(source);
+                let info = inspect::judge(source);
                 self.known
                     .insert(source.path.clone(), (stamps, info.clone()));
                 Some(info)

@@ -1,28 +1,24 @@
-//! What of the cluster's endpoint is on this node. Read only, bounded in time, and cheap: quick reports come twice a second.
-//!
-//! - [`carriers`]: files that name an API server; [`serving`]: what the local member presents;
-//! - [`dials`]: connections from here to watched endpoints, [`sockets`]: the kernel's table of them (pure);
-//! - [`objects`]: what the cluster's own objects hold; [`homes`]: users' kubeconfigs; [`resolved`]: what its name leads to.
+//! Reports how this node and the cluster's objects refer to the endpoint. It must be cheap, because reports may be sent twice a second.
 
-mod carriers;
-mod dials;
-mod homes;
+mod connections;
+mod dns;
 mod objects;
-mod resolved;
-mod serving;
+mod references;
+mod served_certificate;
 pub(crate) mod sockets;
+mod user_kubeconfigs;
 
 use super::{Changed, etcd_address};
 use crate::etcd::EtcdAccess;
-use crate::kube::carrier::Place;
+use crate::kube::endpoint::Place;
 use crate::kube::kubeconfig::split_url;
-use crate::kube::own;
+use crate::kube::local_api_server;
 use crate::paths::Paths;
-use dials::Dials;
-use homes::Homes;
+use connections::Dials;
+use dns::Resolved;
 use objects::Objects;
 use quorate_proto::v1::{Carrier, CarrierKind, EndpointView, Marks, Pace, Problem};
-use resolved::Resolved;
+use user_kubeconfigs::Homes;
 
 /// What is remembered from report to report.
 #[derive(Debug, Default)]
@@ -48,17 +44,17 @@ pub async fn view(
     answers: &Result<(), Problem>,
     memory: &mut Memory,
 ) -> EndpointView {
-    let own = own::api_server(paths);
+    let own = local_api_server::api_server(paths);
     let member = own.clone().or_else(|| etcd_address(paths));
-    let intended = own::intended_api_server(paths);
+    let intended = local_api_server::intended_api_server(paths);
     let mut places = watched(pace);
-    let (mut carriers, unreadable) = carriers::find(paths, intended.as_ref(), &places);
+    let (mut carriers, unreadable) = references::find(paths, intended.as_ref(), &places);
     places.extend(carriers.iter().filter_map(followed));
     let (served, dials, objects, homes, resolved) = tokio::join!(
         async {
             answers.clone()?;
             let etcd = own.is_none().then(|| EtcdAccess::locate(paths).ok()?);
-            serving::view(member.as_ref(), etcd.flatten().as_ref()).await
+            served_certificate::view(member.as_ref(), etcd.flatten().as_ref()).await
         },
         memory.dials.count(paths, marks, pace, member.as_ref()),
         memory

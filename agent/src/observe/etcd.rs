@@ -1,7 +1,8 @@
 //! What the local etcd member says of itself and of its cluster, for both distributions. Bounded in time, and read only.
 
-use super::quota;
-use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure, gauges};
+mod quota;
+
+use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure, metrics};
 use crate::paths::Paths;
 use quorate_proto::etcd::{AlarmMember, AlarmType, Member, StatusResponse};
 use quorate_proto::v1::{EtcdAlarm, EtcdMember, EtcdView, Marks, Problem};
@@ -39,7 +40,7 @@ async fn view_of(access: &EtcdAccess) -> EtcdView {
     );
     let view = assemble(status, read.is_ok(), members.ok(), alarms.ok());
     EtcdView {
-        receives: !view.running && gauges::follows().await,
+        receives: !view.running && metrics::follows().await,
         ..view
     }
 }

@@ -1,5 +1,7 @@
 //! The machine: name, addresses, sizes, and the versions of what is installed.
 
+use crate::host::files::nearest_existing;
+use crate::host::machine::{boot_id, hostname, machine_id, read_trimmed};
 use crate::host::tool::Tool;
 use crate::link::dial;
 use crate::paths::Paths;
@@ -11,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -46,7 +48,7 @@ struct Answer {
 }
 
 pub async fn facts(paths: &Paths) -> HostFacts {
-    let disk = statvfs(&existing(paths.at("/var/lib"))).ok();
+    let disk = statvfs(&nearest_existing(paths.at("/var/lib"))).ok();
     let bytes = |blocks: fn(&nix::sys::statvfs::Statvfs) -> u64| {
         disk.as_ref()
             .map_or(0, |disk| blocks(disk).saturating_mul(disk.fragment_size()))
@@ -56,43 +58,18 @@ pub async fn facts(paths: &Paths) -> HostFacts {
         machine_id: machine_id(paths),
         boot_id: boot_id(paths),
         addresses: addresses(paths),
-        os: os_name(&text(paths, "/etc/os-release")),
-        kernel: text(paths, "/proc/sys/kernel/osrelease"),
+        os: os_name(&read_trimmed(paths, "/etc/os-release")),
+        kernel: read_trimmed(paths, "/proc/sys/kernel/osrelease"),
         architecture: architecture().to_owned(),
-        cpus: cpus(&text(paths, "/proc/cpuinfo")),
-        memory_bytes: memory(&text(paths, "/proc/meminfo")),
+        cpus: cpus(&read_trimmed(paths, "/proc/cpuinfo")),
+        memory_bytes: memory(&read_trimmed(paths, "/proc/meminfo")),
         disk_bytes: bytes(|disk| disk.blocks()),
         disk_free_bytes: bytes(|disk| disk.blocks_available()),
         versions: versions(paths).await,
-        product_uuid: text(paths, "/sys/class/dmi/id/product_uuid"),
+        product_uuid: read_trimmed(paths, "/sys/class/dmi/id/product_uuid"),
         mac_addresses: mac_addresses(paths),
-        uptime_seconds: uptime(&text(paths, "/proc/uptime")),
+        uptime_seconds: uptime(&read_trimmed(paths, "/proc/uptime")),
     }
-}
-
-pub fn hostname(paths: &Paths) -> String {
-    text(paths, "/proc/sys/kernel/hostname")
-}
-
-pub fn machine_id(paths: &Paths) -> String {
-    text(paths, "/etc/machine-id")
-}
-
-pub fn boot_id(paths: &Paths) -> String {
-    text(paths, "/proc/sys/kernel/random/boot_id")
-}
-
-/// Unreadable is unknown, which is empty.
-fn text(paths: &Paths, path: &str) -> String {
-    fs::read_to_string(paths.at(path))
-        .map(|text| text.trim().to_owned())
-        .unwrap_or_default()
-}
-
-fn existing(path: PathBuf) -> PathBuf {
-    path.ancestors()
-        .find(|folder| folder.exists())
-        .map_or_else(|| PathBuf::from("/"), Path::to_path_buf)
 }
 
 fn os_name(release: &str) -> String {
@@ -154,7 +131,7 @@ fn addresses(paths: &Paths) -> Vec<String> {
             Some((interface.interface_name, address.filter(is_reachable)?))
         })
         .collect();
-    let routes = text(paths, "/proc/net/route");
+    let routes = read_trimmed(paths, "/proc/net/route");
     let ordered = preferred_first(&found, dial::local_address(), &routes);
     let first = ordered.iter().take(MAX_ADDRESSES);
     first.map(IpAddr::to_string).collect()

@@ -1,9 +1,10 @@
 //! What this host sees of Kubernetes: its own API server and kubelet, and on a control plane the list of nodes.
 //! Asked of the local API server over one connection; the server prints the list as a table, a fraction of the objects' size.
 
-use crate::kube::api;
-use crate::kube::http::{Answer, Call, Connection};
-use crate::orders::kubeadm::ready::{kubelet_health, node_path};
+use crate::kube::kubelet_probe::kubelet_health;
+use crate::kube::objects::nodes::node_path;
+use crate::kube::{api, objects};
+use crate::net::http::{Answer, Call, Connection};
 use crate::paths::Paths;
 use quorate_proto::v1::{KubeNode, KubeView, Marks, Problem};
 use serde_json::Value;
@@ -152,12 +153,8 @@ fn nodes(table: &Value) -> Option<Vec<KubeNode>> {
 
 /// Why a node is not ready, in its kubelet's or the controller's words.
 fn reason(node: &Value) -> String {
-    let conditions = node["status"]["conditions"].as_array();
-    let ready = conditions
-        .into_iter()
-        .flatten()
-        .find(|condition| condition["type"] == "Ready");
-    let part = |name: &str| ready.and_then(|it| it[name].as_str()).unwrap_or_default();
+    let ready = objects::condition(&node["status"], "Ready");
+    let part = |name: &str| ready[name].as_str().unwrap_or_default();
     match (part("reason"), part("message")) {
         ("", message) => message.to_owned(),
         (reason, "") => reason.to_owned(),

@@ -1,15 +1,10 @@
-//! What HAProxy on this node says of itself and of its backends. Read only.
-//!
-//! - [`socket`]: its runtime socket; [`stats`]: the table that it prints there (pure).
+//! Reports the state of this node's HAProxy and of its backends.
 
-pub mod socket;
-pub mod stats;
-
+use crate::haproxy::stats::Row;
+use crate::haproxy::{self, config, socket};
 use crate::host::files;
-use crate::orders::load_balancer::render;
 use crate::paths::Paths;
 use quorate_proto::v1::{BackendState, FrontendState, LoadBalancerView, Marks, Problem};
-use stats::Row;
 
 /// `None` never: a node that was not made a load balancer is known not to be one.
 pub async fn view(paths: &Paths, marks: &Marks) -> Option<LoadBalancerView> {
@@ -39,9 +34,9 @@ pub async fn view(paths: &Paths, marks: &Marks) -> Option<LoadBalancerView> {
 
 /// The digest of what was asked, as long as the file is what was written for it.
 fn digest(paths: &Paths, marks: &Marks) -> Result<String, Problem> {
-    let file = paths.at(render::FILE);
+    let file = paths.at(haproxy::CONFIG_FILE);
     let text = files::read_text(&file)?;
-    if render::intact_digest(&text) == Some(&marks.load_balancer) {
+    if config::intact_digest(&text) == Some(&marks.load_balancer) {
         return Ok(marks.load_balancer.clone());
     }
     Err(Problem::new(
@@ -56,7 +51,7 @@ fn digest(paths: &Paths, marks: &Marks) -> Result<String, Problem> {
 /// Those of the cluster; the page of statistics is none.
 fn frontends(rows: &[Row]) -> Vec<FrontendState> {
     rows.iter()
-        .filter(|row| row.is_frontend() && row.proxy != render::STATS)
+        .filter(|row| row.is_frontend() && row.proxy != config::STATS)
         .map(|row| {
             let (current, total) = row.connections();
             FrontendState {

@@ -1,17 +1,18 @@
 //! Order check: every health check that this node can make of itself now, each finding with its cause and the next step.
 
-mod balancer;
-mod causes;
 mod certificates;
+mod crashes;
 mod etcd;
 mod host;
 mod kube;
+mod load_balancer;
 mod services;
 
 use crate::context::{Context, Done, Outcome};
-use crate::orders::install::documents::Documents;
-use crate::orders::preflight::finding::{ignore, ok, warning};
-use crate::{marks, observe};
+use crate::findings::{ignore, ok, warning};
+use crate::kubeadm::user_settings::Documents;
+use crate::observe;
+use crate::state::markers;
 use quorate_proto::v1::{Check, ClusterConfig, Distribution, Finding, Marks, NodeConfig, Problem};
 use std::time::SystemTime;
 
@@ -19,7 +20,7 @@ pub async fn run(context: &Context, action: &Check) -> Done {
     // A node outside any cluster can be checked too.
     let cluster = context.order.cluster.clone().unwrap_or_default();
     let node = context.order.node.clone().unwrap_or_default();
-    let marks = marks::load(&context.paths)?;
+    let marks = markers::load(&context.paths)?;
     let documents = Documents::of(&cluster)?;
     let mut findings = check_all(context, action, &cluster, &node, &marks, &documents).await;
     // By name only: who accepts "all" of a machine's shortcomings still wants to know of an ill cluster.
@@ -53,7 +54,7 @@ async fn check_all(
         observe::etcd::view(paths, marks),
         observe::kube::view(paths, marks, &Ok(())),
         observe::load_balancer::view(paths, marks),
-        causes::find(context, roles.containers, roles.etcd),
+        crashes::find(context, roles.containers, roles.etcd),
     );
     let mut findings = services;
     if findings.is_empty() {
@@ -73,10 +74,10 @@ async fn check_all(
             roles.etcd,
         ));
         findings.extend(host::installed(context, cluster, documents).await);
-        causes::add(&mut findings, causes);
+        crashes::add(&mut findings, causes);
     }
     if roles.load_balancer {
-        findings.extend(balancer::judge(balancer.as_ref()));
+        findings.extend(load_balancer::judge(balancer.as_ref()));
     }
     findings.extend(certificates::check(paths, SystemTime::now()));
     findings.extend(disks);

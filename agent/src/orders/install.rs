@@ -1,46 +1,26 @@
 //! Order install: brings host settings, packages, programs, the container runtime and images to what the role needs.
 //! Everything that is right already is left alone; what is wanted but has no source refuses before anything changes.
 
-mod apt;
-mod backups;
 mod binaries;
-pub mod boot;
-pub(crate) mod containerd;
-pub(crate) mod containerd_config;
-pub(crate) mod containerd_host;
-mod containerd_versions;
-mod debs;
-pub(crate) mod depends;
-mod digests;
-pub mod documents;
-mod etcd_guard;
-mod fetch;
-pub(crate) mod flags;
+mod downloads;
 pub(crate) mod images;
-pub mod installed;
-pub mod kernel;
-mod lock;
-mod merge;
 pub mod packages;
-mod routers;
-mod sandbox;
-mod source;
-pub mod swap;
-#[cfg(test)]
-pub mod testing;
-pub mod version;
-pub mod wanted;
+pub mod prepare_host;
+mod runtime;
 
+use crate::containerd::{self, host_config};
 use crate::context::{Context, Done, Outcome};
-use crate::host::files;
-use crate::marks;
-use documents::Documents;
-use fetch::Fetches;
-use installed::Installed;
-use packages::Offer;
+use crate::host::{files, kernel, swap};
+use crate::kubeadm::user_settings::Documents;
+use crate::state::markers;
+use downloads::Fetches;
+use packages::installed::Installed;
+use packages::origin::Offer;
+use packages::required;
 use quorate_proto::v1::{
     ArtifactRef, ClusterConfig, ContainerdConfig, Distribution, Install, Problem,
 };
+use runtime::sandbox_image;
 
 pub async fn run(context: &Context, action: &Install) -> Done {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
@@ -56,7 +36,7 @@ pub async fn run(context: &Context, action: &Install) -> Done {
         tracing::warn!(%problem, "artifacts that are installed stay until the next installation");
     }
     files::remove_if_empty(&cache);
-    marks::update(&context.paths, |marks| {
+    markers::update(&context.paths, |marks| {
         marks.images.clone_from(&action.images_digest);
         if !action.images_only {
             marks.install.clone_from(&action.digest);
@@ -79,7 +59,7 @@ async fn everything(
         (Some(_), true) => swap::allow(context)?,
         (None, _) => {}
     }
-    debs::bring(
+    packages::bring(
         context,
         action,
         &survey.plan,
@@ -108,21 +88,21 @@ async fn runtime(
     documents: &Documents,
     archives: &[&ArtifactRef],
 ) -> Result<(), Problem> {
-    let host = containerd_host::load(&context.paths)?;
+    let host = host_config::load(&context.paths)?;
     if asked.sandbox_image.is_empty() {
-        let mut present = images::listed().await;
+        let mut present = containerd::images::listed().await;
         present.extend(archives.iter().flat_map(|it| it.images.iter().cloned()));
         let hosts = host.sandbox_image();
-        let image = sandbox::image(context.cluster()?, documents, hosts.as_deref(), &present);
+        let image = sandbox_image::image(context.cluster()?, documents, hosts.as_deref(), &present);
         asked.sandbox_image = image.await.unwrap_or_default();
     }
-    containerd::configure(context, &asked, &host).await
+    runtime::configure(context, &asked, &host).await
 }
 
 /// What is there, and so what is to be done.
 struct Survey<'a> {
     installed: Installed,
-    plan: debs::Plan,
+    plan: packages::Plan,
     /// Programs that this node takes as plain files, and those of them that differ.
     programs: Vec<&'a ArtifactRef>,
     changed_programs: Vec<ArtifactRef>,
@@ -145,8 +125,8 @@ impl<'a> Survey<'a> {
             artifacts: &action.artifacts,
             apt: action.apt.is_some(),
         };
-        let names = wanted::names(&action.packages, containers, cluster, &offer).await;
-        let plan = debs::plan(&names, cluster, &offer)?;
+        let names = required::names(&action.packages, containers, cluster, &offer).await;
+        let plan = packages::plan(&names, cluster, &offer)?;
         let packaged =
             |name: &str| plan.comes_as_package(name) || installed.version(name).is_some();
         let packaged_kubelet = containers && packaged("kubelet");
@@ -183,13 +163,13 @@ async fn right_kubeadm(cluster: &ClusterConfig) -> Result<(), Problem> {
         Distribution::Kubeadm => {}
         Distribution::Etcd | Distribution::Unspecified => return Ok(()),
     }
-    let there = wanted::version("kubeadm").await.ok_or_else(|| {
+    let there = required::version("kubeadm").await.ok_or_else(|| {
         Problem::new("kubeadm-missing", "kubeadm does not tell its version")
             .at("kubeadm")
             .because("the delivered file is no program of this machine's architecture")
             .next("quorate artifacts add kubeadm, kubelet and kubectl of the cluster's version")
     })?;
-    if wanted::same(&there, &cluster.version) {
+    if required::same(&there, &cluster.version) {
         return Ok(());
     }
     Err(Problem::new(

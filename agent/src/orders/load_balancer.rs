@@ -1,28 +1,21 @@
-//! Brings HAProxy to the ordered configuration without dropping a connection, and proves that the running process has it.
-//!
-//! - [`render`]: the configuration (pure); [`retire`]: which servers leave first (pure); [`health`]: what is known of those that stay;
-//!   [`backups`]: earlier files.
+//! Applies a new HAProxy configuration without dropping connections, and verifies that the running process uses it.
 
-mod backups;
-mod health;
 pub mod remove;
-pub mod render;
-mod retire;
 #[cfg(test)]
 mod tests;
 
 use crate::context::{Context, Done, Outcome};
+use crate::haproxy::{self, UNIT, config, diff, history, server_state, socket};
+use crate::host::backups::Series;
 use crate::host::tool::Tool;
 use crate::host::{files, logs, service};
-use crate::marks;
-use crate::observe::load_balancer::socket;
-use crate::orders::preflight::ports;
+use crate::net::listeners;
 use crate::paths::Paths;
+use crate::state::markers;
 use quorate_proto::v1::{ConfigureLoadBalancer, Problem};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-pub const UNIT: &str = "haproxy.service";
 const PROGRAM: &str = "/usr/sbin/haproxy";
 /// Checking reads one file and resolves names.
 const CHECK_WITHIN: Duration = Duration::from_secs(30);
@@ -34,30 +27,30 @@ const MESSAGE_LINES: usize = 8;
 
 pub async fn run(context: &Context, order: &ConfigureLoadBalancer) -> Done {
     let paths = &context.paths;
-    let text = render::render(order, render::Family::of(paths))?;
-    let file = paths.at(render::FILE);
+    let text = config::render(order, config::Family::of(paths))?;
+    let file = paths.at(haproxy::CONFIG_FILE);
     let present = files::read_optional(&file)?;
     let same = present.as_deref() == Some(text.as_bytes());
-    let known = marks::load(paths)?.load_balancer == order.digest;
+    let known = markers::load(paths)?.load_balancer == order.digest;
     if same && known && serves(paths, order).await {
         return Ok(Outcome::done());
     }
-    health::forget(paths)?;
+    server_state::forget(paths)?;
     if !same {
         check(&file, &text).await?;
         free(paths, order)?;
         take_out_retired(context, order).await;
         if let Some(present) = &present {
-            backups::keep(&file, present)?;
+            history::keep(&file, present)?;
         }
         files::write_atomic(&file, text.as_bytes(), 0o644)?;
     }
     let activated = activate(context, order).await;
-    if let Err(problem) = activated.and(health::forget(paths)) {
+    if let Err(problem) = activated.and(server_state::forget(paths)) {
         restore(context, &file, present.as_deref()).await;
         return Err(problem);
     }
-    marks::update(paths, |marks| marks.load_balancer.clone_from(&order.digest))?;
+    markers::update(paths, |marks| marks.load_balancer.clone_from(&order.digest))?;
     Ok(Outcome::done())
 }
 
@@ -87,11 +80,11 @@ async fn check(file: &Path, text: &str) -> Result<(), Problem> {
 
 /// HAProxy would tell its journal only that it cannot listen, and not who does.
 fn free(paths: &Paths, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
-    let holder = ports::holders(paths);
+    let holder = listeners::holders(paths);
     let listens = order.frontends.iter().map(|frontend| frontend.port);
     let taken = listens.chain([order.stats_port]).filter_map(|port| {
         let holder = holder(u16::try_from(port).ok()?)?;
-        let other = !holder.starts_with(ports::HAPROXY);
+        let other = !holder.starts_with(listeners::HAPROXY);
         other.then(|| format!("port {port} is in use by {holder}"))
     });
     let taken: Vec<String> = taken.collect();
@@ -110,7 +103,7 @@ async fn take_out_retired(context: &Context, order: &ConfigureLoadBalancer) {
     let Ok(rows) = socket::stats(&context.paths).await else {
         return;
     };
-    for (proxy, server) in retire::retired(&rows, order) {
+    for (proxy, server) in diff::retired(&rows, order) {
         context.say(format!("taking {server} out of {proxy}"));
         let command = format!("set server {proxy}/{server} state drain");
         if let Err(problem) = socket::ask(&context.paths, &command).await {
@@ -126,7 +119,7 @@ async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<()
     service::enable(UNIT).await?;
     if service::active_state(UNIT).await? == "active" {
         context.say("reloading HAProxy");
-        health::keep(paths, order).await;
+        server_state::keep(paths, order).await;
         service::reload(UNIT).await?;
     } else {
         context.say("starting HAProxy");
@@ -150,13 +143,13 @@ async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<()
 async fn serves(paths: &Paths, order: &ConfigureLoadBalancer) -> bool {
     socket::stats(paths)
         .await
-        .is_ok_and(|rows| retire::serves_exactly(&rows, order))
+        .is_ok_and(|rows| diff::serves_exactly(&rows, order))
 }
 
 /// The old file again, so that HAProxy comes back with it after a reboot; the old process has never stopped.
 async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
     let restored = match present {
-        Some(bytes) => backups::put_back(file, bytes),
+        Some(bytes) => Series::Rotated.put_back(file, bytes, 0o644),
         None => files::remove(file),
     };
     let reloaded = match service::active_state(UNIT).await {

@@ -4,17 +4,17 @@
 //! reads again: whether a call whose reply was lost had its effect is seen in the list, never guessed.
 
 pub mod add;
-pub mod hand_over;
+pub(crate) mod before_stop;
 pub mod promote;
 pub mod remove;
-pub(crate) mod stop;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
+pub mod transfer_leadership;
 
 use crate::context::{Context, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure};
-use crate::host::lost;
 use crate::kube::kubeconfig::split_url;
+use crate::net::kill_connections;
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::{OrderResult, OrderStatus, Problem};
 use std::collections::BTreeSet;
@@ -86,6 +86,16 @@ impl Via {
 }
 
 impl Tries {
+    /// Reads the member list, and retries while the failure is transient.
+    async fn members(&mut self, via: &Via) -> Result<Vec<Member>, Ending> {
+        loop {
+            match via.members().await {
+                Ok(members) => return Ok(members),
+                Err(failure) => self.after(via, &failure).await?,
+            }
+        }
+    }
+
     fn succeeded(&mut self) {
         self.failing_since = None;
     }
@@ -137,7 +147,7 @@ async fn let_go(context: &Context, peer_url: &str) {
     let Ok(address) = host.parse() else {
         return;
     };
-    if let Err(problem) = lost::end_connections(address, port).await {
+    if let Err(problem) = kill_connections::end_connections(address, port).await {
         context.say(format!(
             "etcd may stand still for some seconds, as its connections with {host} were not ended before: {problem}"
         ));

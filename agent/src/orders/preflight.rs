@@ -1,31 +1,27 @@
 //! Order preflight: everything that would keep this node from its role, found at once. Changes nothing.
 //! Each check is a file: it observes, and a pure function judges what was seen. Names are kubeadm's where it has the check.
 
-pub mod cidr;
 mod clock;
-mod containerd_unit;
 pub mod disk;
 pub(crate) mod environment;
-pub mod finding;
 pub mod images;
-mod kernel_config;
 mod leftovers;
 pub mod machine;
 mod network;
-mod packet_filter;
-pub(crate) mod ports;
-mod reach;
-pub mod role;
+mod ports;
+mod reachability;
+mod role;
 mod software;
 mod subnets;
 mod system;
 mod tools;
 
+use crate::containerd::host_config;
 use crate::context::{Context, Done, Outcome};
-use crate::marks;
-use crate::orders::install::containerd_host;
-use crate::orders::install::documents::Documents;
-use crate::orders::install::kernel::is_ignored;
+use crate::findings::{self, is_ignored};
+use crate::host::files;
+use crate::kubeadm::user_settings::Documents;
+use crate::state::markers;
 use disk::Holds;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Finding, Preflight, Severity, TryPorts};
@@ -39,10 +35,10 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
     let mut findings = vec![clock::check(action, arrived)];
     findings.extend(check_all(context, action).await?);
     findings.extend(action.told.iter().cloned());
-    finding::ignore(&mut findings, &cluster.ignore_preflight_errors);
+    findings::ignore(&mut findings, &cluster.ignore_preflight_errors);
     say(context, &findings, &cluster.ignore_preflight_errors);
-    if !finding::any_fatal(&findings) {
-        marks::update(&context.paths, |marks| {
+    if !findings::any_fatal(&findings) {
+        markers::update(&context.paths, |marks| {
             marks.preflight = action.digest.clone();
         })?;
     }
@@ -54,7 +50,7 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
 /// Order try ports: what only a member can see of a newcomer.
 pub async fn try_ports(action: &TryPorts) -> Outcome {
     let mut outcome = Outcome::done();
-    outcome.result.findings = reach::check(&action.ports).await;
+    outcome.result.findings = reachability::check(&action.ports).await;
     outcome
 }
 
@@ -64,7 +60,7 @@ async fn check_all(
 ) -> Result<Vec<Finding>, quorate_proto::v1::Problem> {
     let cluster = context.cluster()?;
     let node = context.node()?;
-    let marks = marks::load(&context.paths)?;
+    let marks = markers::load(&context.paths)?;
     let documents = Documents::of(cluster)?;
     let role = Role::of(cluster, node, &marks);
     let (network, leftovers, environment, software, reach, latency, images) = tokio::join!(
@@ -72,7 +68,7 @@ async fn check_all(
         leftovers::check(context, role, cluster, &marks, &documents),
         environment::check(context, role, cluster, node),
         software::check(&context.paths, role, cluster, action),
-        reach::check(&action.reach),
+        reachability::check(&action.reach),
         check_latency(context, role, &documents),
         images::check(&context.paths, &action.images, action.registries),
     );
@@ -89,7 +85,7 @@ async fn check_all(
         findings.extend(tools::check(&context.paths));
         let folder = context
             .paths
-            .at(&containerd_host::current(&context.paths).root());
+            .at(&host_config::current(&context.paths).root());
         findings.push(disk::check_space(folder, Holds::Images));
     } else if role.member {
         let data = context.paths.at(documents.etcd_data());
@@ -105,7 +101,7 @@ async fn check_latency(context: &Context, role: Role, documents: &Documents) -> 
         return None;
     }
     let folder: PathBuf = context.paths.at(documents.etcd_data());
-    Some(disk::check_latency(disk::existing(folder)).await)
+    Some(disk::check_latency(files::nearest_existing(folder)).await)
 }
 
 fn say(context: &Context, findings: &[Finding], ignored: &[String]) {

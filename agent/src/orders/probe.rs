@@ -1,16 +1,13 @@
-//! Calls the cluster through an endpoint and proves where it leads: to this cluster, to every listed member, to nothing else.
-//!
-//! - [`caller`]: as whom this node calls, and how it knows its own cluster; [`dial`]: one connection;
-//! - [`verdict`]: what all of them together say (pure).
+//! Calls the cluster through an endpoint, and verifies that it leads to this cluster, to every listed server, and to nothing else.
 
-mod caller;
+mod client;
 mod dial;
 #[cfg(test)]
 mod tests;
 mod verdict;
 
-use crate::context::{Context, Done, Outcome};
-use caller::Caller;
+use crate::context::{self, Context, Done, Outcome};
+use client::Caller;
 use quorate_proto::v1::{ProbeEndpoint, Problem, ServingMember};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -39,7 +36,7 @@ pub async fn run(context: &Context, order: &ProbeEndpoint) -> Done {
     let caller = Caller::of(context, &place, order.names_pending).await?;
     let seen = dial_all(&caller, &addresses, &order.servers).await;
     let names = verdict::judge(&seen, &order.servers, caller.sees_servers())
-        .map_err(|problem| problem.at(crate::kube::carrier::text(&place)))?;
+        .map_err(|problem| problem.at(crate::kube::endpoint::text(&place)))?;
     caller.prove_cluster(&place).await?;
     let mut outcome = Outcome::done();
     outcome.result.servers_seen = names;
@@ -52,7 +49,7 @@ async fn resolve(place: &(String, u16)) -> Result<Vec<SocketAddr>, Problem> {
             "endpoint-name-unresolved",
             format!("the name {} does not resolve on this node", place.0),
         )
-        .at(crate::kube::carrier::text(place))
+        .at(crate::kube::endpoint::text(place))
         .because(cause)
         .next("add it to DNS, or to /etc/hosts of every node")
     };
@@ -114,7 +111,5 @@ async fn dial_all(
 }
 
 fn malformed() -> Problem {
-    Problem::new("order-malformed", "the order names no endpoint to probe")
-        .because("coordinator and agent of different versions")
-        .next("install the same version of both packages")
+    context::malformed("the order names no endpoint to probe")
 }

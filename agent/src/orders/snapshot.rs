@@ -1,21 +1,18 @@
-//! Saves what the local member holds into a file of this node: streamed, checked by etcd's own digest, then put on the [`shelf`]. [`restore`]: back into a data folder.
+//! Streams a snapshot of the local member to a file, verifies etcd's checksum, and adds it to the snapshot store.
 
-pub mod add;
-pub mod etcd_tool;
-pub mod restore;
+pub mod import;
 pub mod send;
-pub mod shelf;
 mod stream;
 
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient};
-use crate::inbox::is_order_id;
-use crate::journal::now_ms;
-use crate::orders::preflight::disk::existing;
+use crate::host::clock::now_ms;
+use crate::host::files::nearest_existing;
 use crate::paths::Paths;
+use crate::state::order_id::is_order_id;
+use crate::state::snapshot_store::{Shelf, is_cluster_id};
 use nix::sys::statvfs::statvfs;
-use quorate_proto::v1::{OrderResult, OrderStatus, Problem, SnapshotInfo, TakeSnapshot};
-use shelf::{Shelf, is_cluster_id};
+use quorate_proto::v1::{Problem, SnapshotInfo, TakeSnapshot};
 use std::path::Path;
 use std::time::Duration;
 
@@ -34,14 +31,9 @@ pub async fn run(context: &Context, order: &TakeSnapshot) -> Done {
         "snapshot {} of {} bytes at revision {}",
         info.id, info.bytes, info.revision
     ));
-    Ok(Outcome {
-        result: OrderResult {
-            status: OrderStatus::Succeeded as i32,
-            snapshot: Some(info),
-            ..OrderResult::default()
-        },
-        sealed: None,
-    })
+    let mut outcome = Outcome::done();
+    outcome.result.snapshot = Some(info);
+    Ok(outcome)
 }
 
 async fn take(
@@ -65,7 +57,7 @@ async fn take(
         return Ok(present);
     }
     let client = EtcdClient::new(access, CALL_WITHIN);
-    let status = client.status().await.map_err(|failure| failure.problem())?;
+    let status = client.status().await?;
     if status.is_learner {
         return Err(Problem::new(
             "member-is-learner",
@@ -91,7 +83,7 @@ async fn take(
 }
 
 fn check_space(folder: &Path, size: u64) -> Result<(), Problem> {
-    let folder = existing(folder.to_owned());
+    let folder = nearest_existing(folder.to_owned());
     let place = folder.display().to_string();
     let stat = statvfs(&folder).map_err(|error| {
         Problem::new(
@@ -118,4 +110,4 @@ fn judge_space(free: u64, size: u64) -> Result<(), Problem> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

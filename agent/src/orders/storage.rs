@@ -3,10 +3,11 @@
 
 pub(crate) mod ceph;
 
-use crate::context::{Context, Done, Outcome};
+use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::tool::{Output, Tool};
 use crate::kube::kubectl::kubectl;
-use quorate_proto::v1::{CheckStorage, Problem, check_storage::By};
+use quorate_proto::v1::check_storage::By;
+use quorate_proto::v1::{CheckStorage, Problem};
 use std::time::Duration;
 
 /// The code that tells a no from no answer.
@@ -29,12 +30,7 @@ pub async fn run(context: &Context, order: &CheckStorage) -> Done {
             ceph::ask(&order.node, toolbox).await?;
         }
         None => {
-            return Err(Problem::new(
-                "order-malformed",
-                "the order names nobody who could be asked",
-            )
-            .because("coordinator and agent of different versions")
-            .next("install the same version of both packages"));
+            return Err(malformed("the order names nobody who could be asked"));
         }
     }
     Ok(Outcome::done())

@@ -1,6 +1,6 @@
 //! What becomes of an order that was under way when the agent stopped: pure, tested by a table.
 
-use crate::journal::{Entry, State};
+use crate::state::journal::{Entry, State};
 use quorate_proto::v1::Problem;
 use std::time::Duration;
 

@@ -7,36 +7,26 @@ mod session;
 mod takeover;
 
 use super::executor::{Execute, Executor};
-use super::in_place::InPlace;
+use super::in_process::InPlace;
 use super::*;
-use crate::context::{Artifacts, Context, Done, Outcome};
-use crate::journal;
-use crate::link::{Link, dial::Dialer};
-use crate::testing::{self, Answers, Coordinator, Session, soon};
+use crate::context::{Context, Done, Outcome};
+use crate::link::Link;
+use crate::link::dial::Dialer;
+use crate::state::journal;
+use crate::testing::context::Folder;
+use crate::testing::fake_coordinator::{self, Answers, Coordinator, Session, soon};
 use quorate_pki::{Authority, Hot};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ArtifactRef, ClusterConfig, DeleteNode, DialCount, Endpoint, EndpointView, ExportJoinMaterial,
-    Install, JoinWorker, Pace,
+    ClusterConfig, DeleteNode, DialCount, Endpoint, EndpointView, ExportJoinMaterial, Install,
+    JoinWorker, Pace,
 };
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-struct NoArtifacts;
-
-impl Artifacts for NoArtifacts {
-    fn fetch<'a>(
-        &'a self,
-        _artifact: &'a ArtifactRef,
-    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
-        Box::pin(async { Err(Problem::new("none", "no artifacts here")) })
-    }
-}
 
 /// Counts what it runs; holds back an installation until it is let go.
 #[derive(Default)]
@@ -93,7 +83,7 @@ struct Agent {
 
 impl Node {
     async fn new() -> (Node, Coordinator) {
-        let authority = Arc::new(testing::authority());
+        let authority = Arc::new(fake_coordinator::authority());
         let coordinator = Coordinator::start(authority.clone(), Answers::default()).await;
         let endpoints = vec![coordinator.endpoint.clone()];
         let folder = tempfile::tempdir().expect("folder");
@@ -112,7 +102,7 @@ impl Node {
 
     async fn start(&self) -> Agent {
         let endpoints: Vec<&str> = self.endpoints.iter().map(String::as_str).collect();
-        let identity = testing::agent_identity(&self.authority, "n1", &endpoints);
+        let identity = fake_coordinator::agent_identity(&self.authority, "n1", &endpoints);
         let (paths, script) = (self.paths(), self.script.clone());
         let execute: Execute = Arc::new(move |context| {
             let script = script.clone();
@@ -122,7 +112,7 @@ impl Node {
         let executor = Arc::new(Executor {
             paths: paths.clone(),
             execute,
-            artifacts: Arc::new(NoArtifacts),
+            artifacts: Arc::new(Folder::of(&[])),
         });
         let states: Arc<Mutex<Vec<LinkState>>> = Arc::default();
         let seen = states.clone();

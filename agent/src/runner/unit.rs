@@ -1,15 +1,15 @@
 //! Runs an order in a transient unit and notices its end: by its record, or by the unit being gone without one.
 
 use super::executor::{Executor, failed, timeout_of};
-use super::follow::Watch;
+use super::file_watch::Watch;
 use super::progress::{self, Tail, ToFile, ToOutbox};
 use super::systemd::Units;
 use super::{Ending, Job, Launcher, sealed};
 use crate::context::Progress;
 use crate::host::files;
-use crate::journal::{self, State};
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
+use crate::state::journal::{self, State};
 use quorate_proto::v1::{OrderResult, Problem};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Files of the agent are for root alone, whatever the umask of whoever starts it.
 
 use super::*;
-use crate::journal::{Entry, State};
 use crate::paths::Paths;
 use crate::runner::sealed;
+use crate::state::journal::{Entry, State};
 use quorate_proto::v1::{Order, OrderResult};
 use std::process::Command;
 
@@ -28,8 +28,8 @@ fn under_another_umask() {
     assert_eq!(mode(&probe), expected, "the umask is what this is about");
 
     let paths = Paths::under(root.path());
-    let authority = crate::testing::authority();
-    crate::testing::agent_identity(&authority, "n1", &["localhost:7443"])
+    let authority = crate::testing::fake_coordinator::authority();
+    crate::testing::fake_coordinator::agent_identity(&authority, "n1", &["localhost:7443"])
         .save(&paths)
         .expect("saved");
     let order = Order {
@@ -37,7 +37,7 @@ fn under_another_umask() {
         ..Order::default()
     };
     let entry = Entry::new(order, State::Accepted);
-    crate::journal::write_result(&paths, &entry, OrderResult::default()).expect("written");
+    crate::state::journal::write_result(&paths, &entry, OrderResult::default()).expect("written");
     sealed::put(&paths, ID, b"secret").expect("written");
     let mut seen = 0;
     look(root.path(), &mut |path| {

@@ -2,7 +2,7 @@
 
 use super::{io, sync_folder};
 #[cfg(test)]
-use crate::host::trial;
+use crate::host::fault_injection;
 use nix::dir::Dir;
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
@@ -20,7 +20,7 @@ use std::path::Path;
 /// leaves what is mounted there untouched. Only links among the parents of `path` are followed.
 pub fn remove_tree(path: &Path) -> Result<(), Problem> {
     #[cfg(test)]
-    trial::removal(path)?;
+    fault_injection::removal(path)?;
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io("remove", path, &ErrorKind::InvalidInput.into()));
     };
@@ -139,8 +139,8 @@ fn is_absent(error: &std::io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{bind, in_mount_namespace, touch};
     use super::*;
+    use crate::host::files::testing::{bind, in_mount_namespace, touch};
     use std::os::unix::fs::symlink;
 
     #[test]

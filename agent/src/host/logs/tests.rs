@@ -1,4 +1,5 @@
 use super::*;
+use crate::paths::Paths;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
@@ -61,8 +62,6 @@ fn attempts_are_ordered_by_pod_and_number() {
     assert!(host.etcd(Attempt::Newest, Range::Last(5)).lines.is_empty());
     let previous = host.etcd(Attempt::Previous, Range::Last(5));
     assert_eq!(previous.texts(), ["crashed"]);
-    let tail = container_tail(&host.paths, Container::system("etcd"), 5);
-    assert_eq!(tail, ["crashed"]);
     let proxy = Container::system("kube-proxy");
     let absent = container(&host.paths, proxy, Attempt::Newest, Range::Last(5));
     assert_eq!(absent.unwrap_err().code, "log-absent");

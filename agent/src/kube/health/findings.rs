@@ -118,7 +118,7 @@ pub fn lacks_network(nodes: &[serde_json::Value]) -> bool {
     let ready = || {
         nodes
             .iter()
-            .map(|node| super::pod::condition(&node["status"], "Ready"))
+            .map(|node| crate::kube::objects::condition(&node["status"], "Ready"))
     };
     ready().all(|it| it["status"] != "True")
         && ready().any(|it| {
@@ -208,7 +208,7 @@ fn finding(name: &str, (severity, problem): Verdict) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::health::samples::{ago, crashing, pod, put_workload, running, waiting};
+    use crate::kube::health::fixtures::{ago, crashing, pod, put_workload, running, waiting};
     use crate::kube::testing::FakeApi;
     use jiff::Timestamp;
     use serde_json::json;

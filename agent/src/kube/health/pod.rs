@@ -1,5 +1,6 @@
 //! The state of one pod, from its object and its events. Pure.
 
+use crate::kube::objects::condition;
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -208,14 +209,6 @@ pub fn failure_in_events(events: &Value) -> Option<Failure> {
     })
 }
 
-/// The condition of this type in the status of a pod or a node, or null.
-pub fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
-    let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    conditions
-        .find(|it| it["type"] == kind)
-        .unwrap_or(&Value::Null)
-}
-
 fn containers(status: &Value) -> impl Iterator<Item = &Value> {
     let lists = [
         &status["initContainerStatuses"],
@@ -235,7 +228,7 @@ fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::health::samples::{ago, crashing, pod, running, waiting};
+    use crate::kube::health::fixtures::{ago, crashing, pod, running, waiting};
     use serde_json::json;
 
     fn state_of(container: Value) -> State {

@@ -3,6 +3,7 @@
 use super::pod::{Failure, Kind, Pod, State, failure_in_events};
 use super::quote;
 use crate::host::logs::redact;
+use crate::json::array;
 use crate::kube::api::{Api, cached, escaped};
 use jiff::Timestamp;
 use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
@@ -130,7 +131,7 @@ impl Rollout {
         let manual = strategy["type"] == "OnDelete" || spec["paused"] == true;
         let old_pods_remain = kind == Controller::Deployment && count("replicas") > updated;
         let generation = object["metadata"]["generation"].as_u64().unwrap_or(0);
-        let message = super::pod::condition(status, "ReplicaFailure")["message"].as_str();
+        let message = crate::kube::objects::condition(status, "ReplicaFailure")["message"].as_str();
         Rollout {
             desired,
             available,
@@ -192,17 +193,9 @@ fn selector(selector: &Value) -> String {
     let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let labels = selector["matchLabels"].as_object().into_iter().flatten();
     let labels = labels.map(|(key, value)| format!("{key}={}", word(value)));
-    let expressions = selector["matchExpressions"]
-        .as_array()
-        .into_iter()
-        .flatten();
+    let expressions = array(&selector["matchExpressions"]).iter();
     let expressions = expressions.map(|it| {
-        let values: Vec<String> = it["values"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(word)
-            .collect();
+        let values: Vec<String> = array(&it["values"]).iter().map(word).collect();
         let (key, values) = (word(&it["key"]), values.join(","));
         match it["operator"].as_str() {
             Some("In") => format!("{key} in ({values})"),
@@ -215,7 +208,7 @@ fn selector(selector: &Value) -> String {
 }
 
 pub fn items(list: &Value) -> &[Value] {
-    list["items"].as_array().map_or(&[], Vec::as_slice)
+    array(&list["items"])
 }
 
 /// Reads pod objects, and looks up in their events why containers are not being created.

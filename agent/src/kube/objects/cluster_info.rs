@@ -1,6 +1,7 @@
 //! kube-public/cluster-info: what a joining worker reads and checks by a signature that the controller manager makes of its text.
 
 use super::{patch, text, unusable};
+use crate::json::array;
 use crate::kube::kubeconfig::{split_url, with_server};
 use quorate_proto::v1::Problem;
 use serde_json::{Map, Value};
@@ -53,7 +54,7 @@ pub fn signed(object: &Value) -> Vec<String> {
 
 fn servers(text: &str) -> Vec<String> {
     let value: Value = serde_saphyr::from_str(text).unwrap_or_default();
-    let clusters = value["clusters"].as_array().into_iter().flatten();
+    let clusters = array(&value["clusters"]).iter();
     clusters
         .filter_map(|it| it["cluster"]["server"].as_str())
         .map(str::to_owned)

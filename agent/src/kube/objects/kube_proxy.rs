@@ -1,6 +1,7 @@
 //! kube-system/kube-proxy: its ConfigMap, its DaemonSet, and which pods were started for which endpoint.
 
-use super::{patch, text, unusable};
+use super::{is_ready, patch, text, unusable};
+use crate::json::array;
 use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
@@ -90,7 +91,7 @@ pub struct Pod {
 }
 
 pub fn pods(list: &Value) -> Vec<Pod> {
-    let items = list["items"].as_array().into_iter().flatten();
+    let items = array(&list["items"]).iter();
     items
         .map(|item| Pod {
             name: word(&item["metadata"]["name"]),
@@ -114,14 +115,6 @@ fn annotation(object: &Value) -> &str {
     object["metadata"]["annotations"][ANNOTATION]
         .as_str()
         .unwrap_or_default()
-}
-
-fn is_ready(pod: &Value) -> bool {
-    let conditions = pod["status"]["conditions"].as_array();
-    conditions
-        .into_iter()
-        .flatten()
-        .any(|it| it["type"] == "Ready" && it["status"] == "True")
 }
 
 fn word(value: &Value) -> String {

@@ -1,6 +1,7 @@
 //! kube-system/kubeadm-config: what kubeadm's join, upgrade and renewal read.
 
 use super::{patch, text, unusable};
+use crate::json::array;
 use quorate_pki::Name;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
@@ -78,8 +79,7 @@ fn key(name: &str) -> Result<Name, String> {
 }
 
 fn names_of(configuration: &Value) -> Vec<String> {
-    let names = configuration["apiServer"]["certSANs"].as_array();
-    let names = names.into_iter().flatten();
+    let names = array(&configuration["apiServer"]["certSANs"]).iter();
     names.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 

@@ -1,5 +1,6 @@
 //! Pods of a node that is out of service: which of them have to go, and what is written on them before (pure).
 
+use crate::json::array;
 use serde_json::{Value, json};
 
 /// Why a pod ended, as Kubernetes' own garbage collector says it of pods on nodes that are out of service.
@@ -15,7 +16,7 @@ pub fn path(pod: &Value) -> Option<String> {
 
 /// Those that do not tolerate the taint, and those that were to go anyway: nobody else would end them before the node is back.
 pub fn to_free<'a>(pods: &'a Value, taint: &Value) -> Vec<&'a Value> {
-    let pods = pods["items"].as_array().into_iter().flatten();
+    let pods = array(&pods["items"]).iter();
     pods.filter(|pod| {
         let going = pod["metadata"]["deletionTimestamp"].is_string();
         !is_static(pod) && (going || !tolerates(pod, taint))
@@ -55,10 +56,7 @@ pub fn failed(pod: &Value, now: &str) -> Option<Value> {
     ) {
         return None;
     }
-    let mut conditions = pod["status"]["conditions"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default();
+    let mut conditions = array(&pod["status"]["conditions"]).to_vec();
     conditions.retain(|it| it["type"] != DISRUPTION);
     conditions.push(json!({
         "type": DISRUPTION, "status": "True", "reason": REASON, "message": MESSAGE, "lastTransitionTime": now,

@@ -1,9 +1,14 @@
 //! Which bootstrap tokens sign cluster-info now, and with which ones people may join nodes.
 
+use crate::json::array;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::Value;
+
+/// How the API lists only these.
+pub const TOKENS: &str =
+    "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
 
 /// How the description of each token begins that is made for a join of quorate's own.
 pub const OURS: &str = "made by quorate for the join of node";
@@ -30,7 +35,7 @@ pub fn joining(list: &Value, now: Timestamp) -> Vec<String> {
 }
 
 fn alive<'a>(list: &'a Value, now: Timestamp, usage: &str) -> impl Iterator<Item = &'a Value> {
-    let items = list["items"].as_array().into_iter().flatten();
+    let items = array(&list["items"]).iter();
     items
         .filter(|secret| secret["type"] == "bootstrap.kubernetes.io/token")
         .filter(|secret| secret["metadata"]["deletionTimestamp"].is_null())

@@ -1,12 +1,10 @@
 //! The cluster's own objects, read through this node's API server and kept for a while.
 
 use crate::kube::api::{Api, cached};
-use crate::kube::carrier;
-use crate::kube::objects::{
-    cluster_info, kube_proxy, kubeadm_config, outside, serving_requests, tokens,
-};
+use crate::kube::endpoint;
+use crate::kube::objects::tokens::{self, TOKENS};
+use crate::kube::objects::{cluster_info, cni_settings, kube_proxy, kubeadm_config, serving_csrs};
 use crate::observe::Changed;
-use crate::orders::kubeadm::token::TOKENS;
 use crate::paths::Paths;
 use jiff::Timestamp;
 use quorate_proto::v1::{ClusterObjects, Pace, Problem};
@@ -126,8 +124,8 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
             let pods = kube_proxy::pods(&api.get(&list).await?.unwrap_or_default());
             view.proxies = kube_proxy::ready_by_node(&pods);
         }
-        let requests = api.get(&cached(serving_requests::LIST)).await?;
-        view.serving_requests = serving_requests::nodes(&requests.unwrap_or_default());
+        let requests = api.get(&cached(serving_csrs::LIST)).await?;
+        view.serving_requests = serving_csrs::nodes(&requests.unwrap_or_default());
         Ok(())
     };
     let settings = async {
@@ -137,9 +135,9 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
             view.kubeadm_endpoint = config.endpoint;
             view.kubeadm_names = config.names;
         }
-        for path in outside::PATHS {
+        for path in cni_settings::PATHS {
             if let Some(object) = api.get(&cached(path)).await? {
-                view.outside.extend(outside::find(path, &object));
+                view.outside.extend(cni_settings::find(path, &object));
             }
         }
         Ok(())
@@ -155,7 +153,7 @@ fn is_signed(info: &Value, tokens: &Value) -> bool {
 }
 
 fn text(place: Option<(String, u16)>) -> String {
-    place.map(|it| carrier::text(&it)).unwrap_or_default()
+    place.map(|it| endpoint::text(&it)).unwrap_or_default()
 }
 
 #[cfg(test)]

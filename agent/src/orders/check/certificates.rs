@@ -1,7 +1,7 @@
 //! Certificates on this node's disk that end soon.
 
+use crate::findings::{fatal, ok, warning};
 use crate::host::files;
-use crate::orders::preflight::finding::{fatal, ok, warning};
 use crate::paths::Paths;
 use quorate_pki::inspect_pem;
 use quorate_proto::v1::{Finding, Problem};

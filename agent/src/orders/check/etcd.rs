@@ -1,9 +1,9 @@
 //! The local etcd member, by its own view.
 
+use crate::findings::{fatal, ok, warning};
 use crate::host::files;
-use crate::orders::kubeadm::etcd_data;
-use crate::orders::kubeadm::layout::Layout;
-use crate::orders::preflight::finding::{fatal, ok, warning};
+use crate::kubeadm::etcd_data_guard;
+use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
 use quorate_proto::v1::{EtcdView, Finding, Problem};
 
@@ -28,7 +28,7 @@ pub fn judge_pod(paths: &Paths) -> Option<Finding> {
     const NAME: &str = "EtcdData";
     let file = Layout::of(paths).etcd_manifest();
     let manifest = files::read_optional(&file).ok()??;
-    if etcd_data::is_kept(&String::from_utf8_lossy(&manifest)) {
+    if etcd_data_guard::is_kept(&String::from_utf8_lossy(&manifest)) {
         return Some(ok(NAME, "etcd does not start without its data"));
     }
     let what = "should its data be lost, etcd would start without it, and could ruin the cluster";
@@ -166,7 +166,7 @@ fn judge_size(view: &EtcdView) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::kubeadm::etcd_pod::SAMPLE;
+    use crate::kubeadm::etcd_manifest::SAMPLE;
     use quorate_proto::v1::EtcdAlarm;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
@@ -179,7 +179,7 @@ mod tests {
         files::write_atomic(&file, SAMPLE.as_bytes(), 0o600).unwrap();
         let severity = || judge_pod(&paths).map(|it| it.severity());
         assert_eq!(severity(), Some(Warning));
-        etcd_data::put_back(&paths).unwrap();
+        etcd_data_guard::put_back(&paths).unwrap();
         assert_eq!(severity(), Some(Good));
     }
 

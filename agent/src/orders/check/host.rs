@@ -1,15 +1,17 @@
 //! The machine under the cluster: clock, disks, and what the installation set up.
 
+use crate::containerd::host_config;
 use crate::context::Context;
+use crate::findings::{fatal, is_ignored, of_path, ok, warning};
+use crate::host::kernel::{MODULES, SYSCTLS};
 use crate::host::tool::Tool;
-use crate::marks;
-use crate::orders::install::documents::Documents;
-use crate::orders::install::kernel::{MODULES, SYSCTLS, is_ignored};
-use crate::orders::install::{containerd_host, images, swap};
+use crate::host::{files, swap};
+use crate::kubeadm::user_settings::Documents;
+use crate::orders::install::images;
 use crate::orders::preflight::disk::{self, Holds};
-use crate::orders::preflight::finding::{fatal, of_path, ok, warning};
 use crate::orders::preflight::machine;
 use crate::paths::Paths;
+use crate::state::markers;
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
 use std::time::Duration;
 
@@ -56,13 +58,13 @@ pub async fn disks(
     containers: bool,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let data = disk::existing(context.paths.at(documents.etcd_data()));
+    let data = files::nearest_existing(context.paths.at(documents.etcd_data()));
     if etcd {
         findings.push(disk::check_latency(data.clone()).await);
     }
     findings.push(match containers {
         true => {
-            let root = containerd_host::current(&context.paths).root();
+            let root = host_config::current(&context.paths).root();
             disk::check_space(context.paths.at(&root), Holds::Images)
         }
         false => disk::check_space(data, Holds::Etcd),
@@ -131,7 +133,7 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
     if lost.is_empty() {
         return Some(ok(NAME, "containerd has every image from the artifacts"));
     }
-    if let Err(problem) = marks::update(paths, |marks| marks.images = "incomplete".to_owned()) {
+    if let Err(problem) = markers::update(paths, |marks| marks.images = "incomplete".to_owned()) {
         return Some(warning(NAME, problem));
     }
     let what = format!(

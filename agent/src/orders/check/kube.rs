@@ -1,6 +1,6 @@
 //! This node's part of Kubernetes: its API server, its kubelet, and what the cluster says of it.
 
-use crate::orders::preflight::finding::{fatal, ok, warning};
+use crate::findings::{fatal, ok, warning};
 use quorate_proto::v1::{Finding, KubeView, Problem};
 
 /// `member`: whether an API server runs here.

@@ -1,7 +1,7 @@
 //! Whether the units that this node's marks call for are running.
 
+use crate::findings::{fatal, ok, warning};
 use crate::host::service;
-use crate::orders::preflight::finding::{fatal, ok, warning};
 use quorate_proto::v1::{Distribution, Finding, Marks, Problem};
 
 /// What systemd says of a unit.

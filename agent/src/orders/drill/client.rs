@@ -1,12 +1,12 @@
 //! A client of the cluster as others are: through its endpoint. Each write is an object of its own, so that none hides another's loss.
 
-use crate::context::Context;
+use crate::context::{self, Context, Distro};
 use crate::etcd::{EtcdAccess, EtcdClient};
+use crate::json::array;
 use crate::kube::api::Api;
-use crate::kube::carrier;
-use crate::orders::distribution;
+use crate::kube::endpoint;
 use crate::paths::Paths;
-use quorate_proto::v1::{Distribution, Problem};
+use quorate_proto::v1::Problem;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,8 +40,8 @@ pub enum Client {
 impl Client {
     pub async fn open(context: &Context, place: &(String, u16)) -> Result<Self, Problem> {
         let id = context.order.id.to_ascii_lowercase();
-        match distribution(context)? {
-            Distribution::Kubeadm => {
+        match context.distro()? {
+            Distro::Kubeadm => {
                 let paths = context.paths.clone();
                 let api = Api::through(&paths, &place.0, place.1)?;
                 let client = Client::Kubernetes {
@@ -54,11 +54,10 @@ impl Client {
                 client.clean().await?;
                 Ok(client)
             }
-            Distribution::Etcd => {
+            Distro::Etcd => {
                 let local = EtcdAccess::required(&context.paths)?;
-                Self::of_etcd(local, &carrier::text(place), &id).await
+                Self::of_etcd(local, &endpoint::text(place), &id).await
             }
-            Distribution::Unspecified => Err(malformed(place)),
         }
     }
 
@@ -68,7 +67,7 @@ impl Client {
         let lease = EtcdClient::new(&local, ALL).lease(KEPT).await;
         Ok(Client::Etcd {
             client: EtcdClient::new(&endpoint, ANSWER),
-            lease: lease.map_err(|failure| failure.problem())?,
+            lease: lease?,
             prefix: format!("quorate/drill/{id}/"),
             local,
             endpoint,
@@ -123,7 +122,7 @@ impl Client {
                 endpoint, prefix, ..
             } => {
                 let keys = EtcdClient::new(endpoint, ALL).keys(prefix).await;
-                keys.map_err(|failure| failure.problem())?
+                keys?
             }
             Client::Kubernetes {
                 paths, place, id, ..
@@ -131,7 +130,7 @@ impl Client {
                 let mut api = Api::through(paths, &place.0, place.1)?;
                 let path = format!("{OBJECTS}?labelSelector={LABEL}={id}");
                 let list = api.get(&path).await?.unwrap_or_default();
-                let items = list["items"].as_array().cloned().unwrap_or_default();
+                let items = array(&list["items"]).to_vec();
                 let names = items
                     .iter()
                     .filter_map(|it| it["metadata"]["name"].as_str());
@@ -158,8 +157,5 @@ impl Client {
 }
 
 fn malformed(place: &(String, u16)) -> Problem {
-    Problem::new("order-malformed", "the order names no endpoint to measure")
-        .at(carrier::text(place))
-        .because("coordinator and agent of different versions")
-        .next("install the same version of both packages")
+    context::malformed("the order names no endpoint to measure").at(endpoint::text(place))
 }

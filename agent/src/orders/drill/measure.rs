@@ -1,9 +1,9 @@
 //! Writes through the cluster's endpoint while a part of the cluster goes down and comes back, and checks what was acknowledged.
 
 use super::client::Client;
-use super::tally::Tally;
+use super::statistics::Tally;
 use super::watch;
-use crate::context::{Context, Done, Outcome};
+use crate::context::{Context, Done, Outcome, malformed};
 use quorate_proto::v1::{Endpoint, Measure, Problem};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -22,7 +22,8 @@ pub async fn run(context: &Context, order: &Measure) -> Done {
         Some((endpoint.host.clone(), u16::try_from(endpoint.port).ok()?))
     };
     let places = place(&order.endpoint).zip(place(&order.watched));
-    let (endpoint, watched) = places.ok_or_else(malformed)?;
+    let (endpoint, watched) =
+        places.ok_or_else(|| malformed("the order names no endpoint to measure"))?;
     let mut client = Client::open(context, &endpoint).await?;
     let measured = measure(context, &mut client, &watched, None).await;
     // Where it fails, what was written goes by itself, or with the next drill.
@@ -78,10 +79,4 @@ async fn write(context: &Context, client: &mut Client, tally: &mut Tally) -> Inf
             said = Some(Instant::now());
         }
     }
-}
-
-fn malformed() -> Problem {
-    Problem::new("order-malformed", "the order names no endpoint to measure")
-        .because("coordinator and agent of different versions")
-        .next("install the same version of both packages")
 }

@@ -1,8 +1,10 @@
 //! A pod that others replace: evicted, so that its disruption budget holds, and waited for until its successor is ready with its volumes.
 
 use crate::context::{Context, Done, Outcome};
+use crate::json::array;
 use crate::kube::api::Api;
-use crate::orders::kubeadm::claim;
+use crate::kube::objects;
+use crate::kubeadm::ownership;
 use quorate_proto::v1::{Measured, Problem, ReplacePod};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -14,7 +16,7 @@ const POLL: Duration = Duration::from_millis(200);
 const REST: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, order: &ReplacePod) -> Done {
-    claim::require(context)?;
+    ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
     let pods = format!("/api/v1/namespaces/{}/pods", order.namespace);
     let path = format!("{pods}/{}", order.name);
@@ -91,8 +93,7 @@ struct Kin {
 
 impl Kin {
     fn of(pod: &Value) -> Result<Self, Problem> {
-        let owners = pod["metadata"]["ownerReferences"].as_array();
-        let mut owners = owners.into_iter().flatten();
+        let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
         // A mirror of a static pod belongs to its Node.
         let controller = owners.find(|it| it["controller"] == true && it["kind"] != "Node");
         let text = |field: &str| Some(controller?[field].as_str()?.to_owned());
@@ -107,14 +108,11 @@ impl Kin {
 
     /// Uid and name of each that serves and is not about to go.
     fn ready(&self, list: &Value) -> Vec<(String, String)> {
-        let pods = list["items"].as_array().into_iter().flatten();
+        let pods = array(&list["items"]).iter();
         let ready = |pod: &&Value| {
-            let owners = pod["metadata"]["ownerReferences"].as_array();
-            let mut owners = owners.into_iter().flatten();
-            let conditions = pod["status"]["conditions"].as_array();
-            let mut conditions = conditions.into_iter().flatten();
+            let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
             owners.any(|it| it["uid"] == self.controller.as_str())
-                && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
+                && objects::is_ready(pod)
                 && pod["metadata"]["deletionTimestamp"].is_null()
         };
         let text = |pod: &Value, field: &str| {

@@ -1,15 +1,15 @@
 //! Ends a part of this node as a crash would, and brings it back. Before anything ends, systemd gets a timer that starts it again: so it
 //! comes back also if the agent and this order die with it. A reboot brings it back as well, as nothing is disabled.
 
-use crate::context::{Context, Done, Outcome};
+use crate::containerd::containers::{self, Whose};
+use crate::context::{Context, Distro, Done, Outcome};
+use crate::etcd::standalone::{health, ownership, unit};
+use crate::haproxy;
 use crate::host::tool::Tool;
 use crate::host::{files, service};
-use crate::orders::etcd::{health, unit};
-use crate::orders::kubeadm::containers::{self, Whose};
-use crate::orders::kubeadm::{kubelet, ready};
-use crate::orders::power::{balancer, etcd, kubeadm};
-use crate::orders::{self, distribution, load_balancer};
-use quorate_proto::v1::{Distribution, DrillPart, NodeConfig, Problem, TakeDown};
+use crate::kubeadm::{kubelet, wait};
+use crate::orders::power::{etcd, kubeadm, load_balancer};
+use quorate_proto::v1::{DrillPart, NodeConfig, Problem, TakeDown};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -44,27 +44,26 @@ pub async fn run(context: &Context, order: &TakeDown) -> Done {
 /// What others have put here is not taken down: nobody would bring it back.
 fn own(context: &Context, part: DrillPart) -> Result<Vec<Role>, Problem> {
     let node = context.node()?;
-    let roles = roles(part, node, distribution(context)?);
+    let roles = roles(part, node, context.distro()?);
     let nothing = |what: &str| Problem::new("drill-nothing", what).at(&node.name);
     if roles.is_empty() {
         return Err(nothing("this node has no such part to take down"));
     }
     for role in &roles {
         match role {
-            Role::Balancer if balancer::is_ours(context)? => {}
+            Role::Balancer if load_balancer::is_ours(context)? => {}
             Role::Balancer => return Err(nothing("the load balancer here is not quorate's")),
-            Role::Etcd => orders::etcd::claim::require(context)?,
-            Role::Kubernetes(_) => orders::kubeadm::claim::require(context)?,
+            Role::Etcd => ownership::require(context)?,
+            Role::Kubernetes(_) => crate::kubeadm::ownership::require(context)?,
         }
     }
     Ok(roles)
 }
 
-fn roles(part: DrillPart, node: &NodeConfig, distribution: Distribution) -> Vec<Role> {
+fn roles(part: DrillPart, node: &NodeConfig, distribution: Distro) -> Vec<Role> {
     let of_cluster = |whose| match distribution {
-        Distribution::Kubeadm => Some(Role::Kubernetes(whose)),
-        Distribution::Etcd => Some(Role::Etcd),
-        Distribution::Unspecified => None,
+        Distro::Kubeadm => Some(Role::Kubernetes(whose)),
+        Distro::Etcd => Some(Role::Etcd),
     };
     let balancer = node.load_balancer.then_some(Role::Balancer);
     match part {
@@ -95,7 +94,7 @@ async fn take(context: &Context, roles: &[Role], time: Duration) -> Result<(), P
     set_timer(roles, time + LATE).await?;
     for role in roles {
         match role {
-            Role::Balancer => service::kill(load_balancer::UNIT).await?,
+            Role::Balancer => service::kill(haproxy::UNIT).await?,
             Role::Etcd => service::kill(unit::NAME).await?,
             Role::Kubernetes(whose) => {
                 service::kill(kubelet::UNIT).await?;
@@ -110,7 +109,7 @@ async fn take(context: &Context, roles: &[Role], time: Duration) -> Result<(), P
 
 async fn bring_back(context: &Context, role: Role) -> Result<(), Problem> {
     match role {
-        Role::Balancer => balancer::start(context).await,
+        Role::Balancer => load_balancer::start(context).await,
         Role::Etcd => {
             etcd::start(context).await?;
             health::serves(context, &health::client(context)?).await
@@ -118,7 +117,7 @@ async fn bring_back(context: &Context, role: Role) -> Result<(), Problem> {
         Role::Kubernetes(_) => {
             kubeadm::start(context).await?;
             match context.node()?.member {
-                true => ready::api(context).await,
+                true => wait::api(context).await,
                 false => Ok(()),
             }
         }
@@ -148,7 +147,7 @@ fn timer(roles: &[Role], after: Duration) -> Vec<String> {
         "start".to_owned(),
     ];
     let units = roles.iter().map(|role| match role {
-        Role::Balancer => load_balancer::UNIT,
+        Role::Balancer => haproxy::UNIT,
         Role::Etcd => unit::NAME,
         Role::Kubernetes(_) => kubelet::UNIT,
     });
@@ -163,14 +162,14 @@ async fn forget_timer() -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::marks;
     use crate::orders::drill::tests::context;
+    use crate::state::markers;
     use quorate_proto::v1::order::Action;
     use std::sync::Arc;
 
     #[test]
     fn what_goes_down_with_each_part() {
-        use Distribution::{Etcd, Kubeadm};
+        use Distro::{Etcd, Kubeadm};
         use DrillPart::{ControlPlane, LoadBalancer, Node, Pod};
         let node = |member, worker, load_balancer| NodeConfig {
             member,
@@ -218,9 +217,9 @@ mod tests {
         let (balancer, member) = (DrillPart::LoadBalancer, DrillPart::ControlPlane);
         assert_eq!(refused(balancer), Err("drill-nothing".to_owned()));
         assert_eq!(refused(member), Err("not-prepared".to_owned()));
-        marks::update(&paths, |marks| marks.cluster_id = "c".to_owned()).expect("marks");
+        markers::update(&paths, |marks| marks.cluster_id = "c".to_owned()).expect("marks");
         assert_eq!(refused(DrillPart::Node), Err("drill-nothing".to_owned()));
-        marks::update(&paths, |marks| marks.load_balancer = "d".to_owned()).expect("marks");
+        markers::update(&paths, |marks| marks.load_balancer = "d".to_owned()).expect("marks");
         let all = [Role::Balancer, Role::Kubernetes(Whose::All)];
         assert_eq!(refused(DrillPart::Node), Ok(all.to_vec()));
     }

@@ -6,9 +6,9 @@ use crate::context::Context;
 use crate::etcd::EtcdClient;
 use crate::etcd::testing::TestCluster;
 use crate::kube::testing::FakeApi;
-use crate::marks;
-use crate::orders::install::testing::{Folder, context_under};
 use crate::paths::Paths;
+use crate::state::markers;
+use crate::testing::context::{Folder, context_under};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ClusterConfig, Distribution, Measure, Measured, NodeConfig, Order, Problem, ReplacePod,
@@ -154,7 +154,7 @@ async fn replaced(api: &FakeApi, change: ReplacePod) -> Result<Option<Measured>,
 #[tokio::test]
 async fn a_pod_is_evicted_only_where_others_serve() {
     let api = FakeApi::start().await;
-    marks::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
+    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
     let look = ReplacePod {
         only_look: true,
@@ -199,7 +199,7 @@ async fn a_successor_on_another_volume_has_lost_its_data() {
 /// Its successor comes up with the same name, and this volume for pv-1.
 async fn replaced_on(volume: &str) -> Measured {
     let api = FakeApi::start().await;
-    marks::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
+    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
     list(&api, &[own, other.clone()]);
     let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data";

@@ -25,7 +25,7 @@ pub async fn until_back(
 ) -> Result<Duration, Problem> {
     let problem = |code: &str, what: &str| {
         Problem::new(code, what)
-            .at(crate::kube::carrier::text(place))
+            .at(crate::kube::endpoint::text(place))
             .next("quorate status; then repeat the drill")
     };
     if !listens(place).await {
@@ -44,7 +44,7 @@ pub async fn until_back(
     let away = since.elapsed();
     context.say(format!(
         "{} is back after {:.1} s",
-        crate::kube::carrier::text(place),
+        crate::kube::endpoint::text(place),
         away.as_secs_f64()
     ));
     tokio::time::sleep(settles.unwrap_or(SETTLES)).await;

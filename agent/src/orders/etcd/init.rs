@@ -1,14 +1,15 @@
 //! Forms a cluster of one on the node that holds the authority.
 
-use super::environment::{self, Start};
-use super::{certificates, claim, data, health, subject, unit};
+use super::subject;
 use crate::context::{Context, Done, Outcome};
-use crate::marks;
+use crate::etcd::standalone::environment::{self, Start};
+use crate::etcd::standalone::{certificates, data, health, ownership, unit};
+use crate::state::markers;
 use quorate_proto::v1::{Init, MemberAddress};
 
 pub async fn run(context: &Context, order: &Init) -> Done {
     let (cluster, node, address) = subject(context)?;
-    claim::require(context)?;
+    ownership::require(context)?;
     let authority = certificates::required(&context.paths, cluster)?;
     let itself = MemberAddress {
         name: node.name.clone(),
@@ -21,6 +22,6 @@ pub async fn run(context: &Context, order: &Init) -> Done {
     unit::run(&context.paths, &options).await?;
     health::serves(context, &health::client(context)?).await?;
     unit::settle(&context.paths)?;
-    marks::update(&context.paths, |marks| marks.init.clone_from(&order.digest))?;
+    markers::update(&context.paths, |marks| marks.init.clone_from(&order.digest))?;
     Ok(Outcome::done())
 }

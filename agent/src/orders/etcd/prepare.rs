@@ -1,11 +1,12 @@
 //! Everything of a join outside the membership change: the authority, the certificates, the unit. etcd itself stays down.
 
-use super::claim::claim;
-use super::export::{CA_CERTIFICATE, CA_KEY};
-use super::{certificates, subject, unit};
+use super::join_material::{CA_CERTIFICATE, CA_KEY};
+use super::subject;
 use crate::context::{Context, Done, Outcome};
+use crate::etcd::standalone::ownership::claim;
+use crate::etcd::standalone::{certificates, unit};
 use crate::etcd::version;
-use crate::marks;
+use crate::state::markers;
 use quorate_pki::Authority;
 use quorate_proto::v1::{ClusterConfig, JoinMaterial, PrepareMember, Problem};
 use zeroize::Zeroizing;
@@ -25,7 +26,7 @@ pub async fn run(context: &Context, order: &PrepareMember) -> Done {
     context.say("signing this member's certificates");
     certificates::ensure(&context.paths, &authority, cluster, node, address)?;
     unit::place_drop_in(&context.paths).await?;
-    marks::update(&context.paths, |marks| {
+    markers::update(&context.paths, |marks| {
         marks.prepared.clone_from(&order.digest);
     })?;
     Ok(Outcome::done())

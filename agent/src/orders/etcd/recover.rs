@@ -4,19 +4,21 @@
 //! The member's own options file says how far that has come ([`environment::recovered`]), so that a second delivery never makes a
 //! cluster anew that others may have joined meanwhile. Nothing is deleted: the data is copied aside before etcd may touch it.
 
-use super::environment::{self, Recovered};
-use super::{alarms, claim, data, data_folder, environment_file, health, subject, unit};
+use super::subject;
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::{EtcdAccess, EtcdClient};
+use crate::etcd::recovery::{alone, checked};
+use crate::etcd::restore::{self, Member, Restorer};
+use crate::etcd::standalone::environment::{self, Recovered};
+use crate::etcd::standalone::{data, data_folder, environment_file, health, ownership, unit};
+use crate::etcd::{EtcdAccess, alarms};
 use crate::host::{files, service};
-use crate::orders::snapshot::restore::{self, Member, Restorer};
 use crate::paths::Paths;
 use quorate_proto::v1::{Problem, RecoverMember};
 use std::path::{Path, PathBuf};
 
 pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     let (cluster, node, address) = subject(context)?;
-    claim::require(context)?;
+    ownership::require(context)?;
     let recovery = checked(&order.recovery)?;
     let paths = &context.paths;
     let text = files::read_text(&environment_file(paths))?;
@@ -47,19 +49,6 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         end(paths)?;
     }
     Ok(Outcome::done())
-}
-
-/// It names a folder.
-pub fn checked(recovery: &str) -> Result<&str, Problem> {
-    let plain = recovery.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    if plain && !recovery.is_empty() {
-        return Ok(recovery);
-    }
-    Err(
-        Problem::new("order-malformed", "the order carries no recovery's id")
-            .because("coordinator and agent of different versions")
-            .next("install the same version of both packages"),
-    )
 }
 
 /// Beside the data directory, or inside it if it is a mount point or a link: a restore renames the data, which needs one file system.
@@ -122,32 +111,6 @@ pub(super) async fn from_snapshot(
     let file = environment_file(paths);
     let text = environment::restored(&files::read_text(&file)?, recovery);
     files::write_atomic(&file, text.as_bytes(), 0o644)
-}
-
-/// Some versions of etcd leave learners in the list when they make a cluster of one: of a join that went down with the quorum.
-pub async fn alone(client: &EtcdClient, own_url: &str) -> Result<(), Problem> {
-    let list = || async {
-        let members = client.member_list(true).await;
-        members.map_err(|failure| failure.problem())
-    };
-    let is_other = |urls: &[String]| !urls.iter().any(|url| url == own_url);
-    for member in list().await?.iter().filter(|it| is_other(&it.peer_ur_ls)) {
-        if member.is_learner {
-            let removed = client.remove(member.id).await;
-            removed.map_err(|failure| failure.problem())?;
-        }
-    }
-    let members = list().await?;
-    if members.len() == 1 && !is_other(&members[0].peer_ur_ls) {
-        return Ok(());
-    }
-    Err(Problem::new(
-        "not-alone",
-        format!("etcd lists {} members after the recovery", members.len()),
-    )
-    .at(own_url)
-    .because("another member has joined, or the old quorum is back")
-    .next("quorate status; etcdctl member list on this node"))
 }
 
 /// Nobody has joined yet: from here on it starts as any member does.

@@ -1,20 +1,21 @@
 //! Starts a joiner's etcd with the members that it joins. It answers as a learner; promotion is another member's to do.
 
-use super::environment::{self, Start};
-use super::{certificates, claim, data, health, subject, unit};
+use super::subject;
 use crate::context::{Context, Done, Outcome};
-use crate::marks;
+use crate::etcd::standalone::environment::{self, Start};
+use crate::etcd::standalone::{certificates, data, health, ownership, unit};
+use crate::state::markers;
 use quorate_proto::v1::{MemberAddress, Problem, StartMember};
 
 pub async fn run(context: &Context, order: &StartMember) -> Done {
     let (cluster, node, address) = subject(context)?;
-    claim::require(context)?;
+    ownership::require(context)?;
     certificates::required(&context.paths, cluster)?;
     let own_url = environment::peer_url(address);
     check_members(&order.initial_cluster, &node.name, &own_url)?;
     let start = Start::Join(order.member_id);
     let options = environment::render(cluster, node, address, start, &order.initial_cluster)?;
-    marks::begins_anew(&context.paths)?;
+    markers::begins_anew(&context.paths)?;
     data::settle(context, &cluster.id, start).await?;
     context.say("starting etcd as a learner");
     unit::run(&context.paths, &options).await?;

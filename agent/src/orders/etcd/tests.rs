@@ -1,12 +1,13 @@
 //! Certificates and options of this folder with real etcd processes: a member joins, and refuses to come back without its data.
 
-use super::environment::{self, METRICS_PORT, Start};
-use super::{certificates, data_folder, environment_file, recover};
+use super::recover;
+use crate::etcd::restore::{self, Restorer};
+use crate::etcd::standalone::environment::{self, METRICS_PORT, Start};
+use crate::etcd::standalone::{certificates, data_folder, environment_file};
 use crate::etcd::testing::{ETCD, require_etcd, unique_network};
-use crate::etcd::{EtcdAccess, EtcdClient};
+use crate::etcd::{EtcdAccess, EtcdClient, recovery};
 use crate::host::files;
-use crate::kube::http::plain_get;
-use crate::orders::snapshot::restore::{self, Restorer};
+use crate::net::http::plain_get;
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
 use std::net::IpAddr;
@@ -96,26 +97,36 @@ impl Node {
     }
 }
 
-#[tokio::test]
-async fn members_by_our_certificates_and_options() {
-    require_etcd();
-    let cluster = ClusterConfig {
+fn cluster() -> ClusterConfig {
+    ClusterConfig {
         id: "test-cluster".into(),
         ..ClusterConfig::default()
-    };
-    let (a, b) = unique_network();
-    let first = Node::new("n1", IpAddr::from([127, a, b, 1]));
-    let second = Node::new("n2", IpAddr::from([127, a, b, 2]));
-    certificates::create(&first.paths(), &cluster).unwrap();
-    let authority = certificates::required(&first.paths(), &cluster).unwrap();
-    certificates::store(&second.paths(), &authority).unwrap();
-    for node in [&first, &second] {
+    }
+}
+
+/// Nodes on loopback addresses of their own, with certificates under one CA.
+fn nodes<const N: usize>() -> [Node; N] {
+    require_etcd();
+    let (cluster, (a, b)) = (cluster(), unique_network());
+    let node = |number: u8| Node::new(&format!("n{number}"), IpAddr::from([127, a, b, number]));
+    let nodes: [Node; N] = std::array::from_fn(|at| node(at as u8 + 1));
+    certificates::create(&nodes[0].paths(), &cluster).unwrap();
+    let authority = certificates::required(&nodes[0].paths(), &cluster).unwrap();
+    for node in &nodes {
         let paths = node.paths();
+        certificates::store(&paths, &authority).unwrap();
         certificates::ensure(&paths, &authority, &cluster, &node.config, node.address).unwrap();
     }
-    let render = |node: &Node, start, initial: &[MemberAddress]| {
-        environment::render(&cluster, &node.config, node.address, start, initial).unwrap()
-    };
+    nodes
+}
+
+fn render(node: &Node, start: Start, initial: &[MemberAddress]) -> String {
+    environment::render(&cluster(), &node.config, node.address, start, initial).unwrap()
+}
+
+#[tokio::test]
+async fn members_by_our_certificates_and_options() {
+    let [first, second] = nodes();
 
     let options = render(&first, Start::New, &[first.member()]);
     let mut first_process = first.start(&options);
@@ -161,25 +172,8 @@ async fn members_by_our_certificates_and_options() {
 
 /// Killed after each effect: what is on disk then is gone on with, and nothing is forced a second time.
 #[tokio::test]
-async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
-    require_etcd();
-    let cluster = ClusterConfig {
-        id: "test-cluster".into(),
-        ..ClusterConfig::default()
-    };
-    let (a, b) = unique_network();
-    let first = Node::new("n1", IpAddr::from([127, a, b, 1]));
-    let second = Node::new("n2", IpAddr::from([127, a, b, 2]));
-    certificates::create(&first.paths(), &cluster).unwrap();
-    let authority = certificates::required(&first.paths(), &cluster).unwrap();
-    for node in [&first, &second] {
-        let paths = node.paths();
-        certificates::store(&paths, &authority).unwrap();
-        certificates::ensure(&paths, &authority, &cluster, &node.config, node.address).unwrap();
-    }
-    let render = |node: &Node, start, initial: &[MemberAddress]| {
-        environment::render(&cluster, &node.config, node.address, start, initial).unwrap()
-    };
+pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
+    let [first, second] = nodes();
     let options = render(&first, Start::New, &[first.member()]);
     let paths = first.paths();
     let file = environment_file(&paths);
@@ -221,7 +215,7 @@ async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     for _ in 0..2 {
         let process = first.start(&text());
         serves(&first).await;
-        recover::alone(&first.client(), &own_url).await.unwrap();
+        recovery::alone(&first.client(), &own_url).await.unwrap();
         drop(process);
     }
     recover::end(&paths).unwrap();
@@ -240,25 +234,9 @@ async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
 /// Back to what was saved, in the data folder of another time: killed after each effect, it is put back once.
 #[tokio::test]
 async fn a_member_goes_back_to_a_snapshot() {
-    require_etcd();
-    let cluster = ClusterConfig {
-        id: "test-cluster".into(),
-        ..ClusterConfig::default()
-    };
-    let (a, b) = unique_network();
-    let node = Node::new("n1", IpAddr::from([127, a, b, 1]));
+    let [node] = nodes();
     let paths = node.paths();
-    certificates::create(&paths, &cluster).unwrap();
-    let authority = certificates::required(&paths, &cluster).unwrap();
-    certificates::ensure(&paths, &authority, &cluster, &node.config, node.address).unwrap();
-    let options = environment::render(
-        &cluster,
-        &node.config,
-        node.address,
-        Start::New,
-        &[node.member()],
-    )
-    .unwrap();
+    let options = render(&node, Start::New, &[node.member()]);
     let file = environment_file(&paths);
     files::write_atomic(&file, environment::settled(&options).as_bytes(), 0o644).unwrap();
     let text = || files::read_text(&file).unwrap();
@@ -312,7 +290,7 @@ async fn a_member_goes_back_to_a_snapshot() {
         serves(&node).await;
         let now = node.client().status().await.unwrap().header.unwrap();
         assert_ne!(now.cluster_id, before.cluster_id);
-        recover::alone(&node.client(), &url).await.unwrap();
+        recovery::alone(&node.client(), &url).await.unwrap();
         drop(process);
     }
     assert!(

@@ -1,24 +1,22 @@
 //! kubeadm, kubelet and kubectl as plain programs, where they are not packaged, and the kubelet's unit.
 
-use super::backups;
-use super::digests::{Digests, Origin};
-use super::fetch::Fetches;
-use super::kernel::write;
-use super::packages::{PROGRAMS, program};
+mod digests;
+
+use super::downloads::Fetches;
+use super::packages::origin::{PROGRAMS, program};
 use crate::context::Context;
-use crate::host::{files, service};
+use crate::host::files::{self, TEMPORARY, write_config};
+use crate::host::{backups, service};
+use crate::kubeadm::kubelet;
 use crate::paths::Paths;
+use digests::{Digests, Origin};
 use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
-use sha2::{Digest, Sha256};
 use std::fs::{File, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-const KUBELET: &str = "kubelet.service";
 const FOLDER: &str = "/usr/local/bin";
-/// Before the name of a program that is not whole yet.
-const COPY: &str = ".quorate-";
 const UNIT: &str = "/etc/systemd/system/kubelet.service";
 const UNIT_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/10-kubeadm.conf";
 /// Used instead when the administrator has a drop-in of that name. It sorts later, so that the delivered kubelet runs.
@@ -100,7 +98,7 @@ async fn digest(digests: &mut Digests, path: PathBuf) -> Result<Option<String>, 
         Problem::new("file", format!("cannot read a program: {error}"))
             .at(path.display().to_string())
     };
-    let mut file = match File::open(&path) {
+    let file = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(failed)?,
     };
@@ -111,13 +109,9 @@ async fn digest(digests: &mut Digests, path: PathBuf) -> Result<Option<String>, 
     if let Some(known) = digests.of(&path, &is) {
         return Ok(Some(known));
     }
-    let read = tokio::task::spawn_blocking(move || {
-        let mut hash = Sha256::new();
-        io::copy(&mut file, &mut hash)?;
-        Ok(format!("sha256:{}", hex::encode(hash.finalize())))
-    });
+    let read = tokio::task::spawn_blocking(move || files::sha256(file));
     let digest = read.await.map_err(io::Error::other).and_then(|read| read);
-    let digest = digest.map_err(failed)?;
+    let digest = format!("sha256:{}", digest.map_err(failed)?);
     digests.remember(&path, &is, &digest, Origin::Found)?;
     Ok(Some(digest))
 }
@@ -146,7 +140,7 @@ pub async fn bring(
 fn sweep(folder: &Path) -> Result<(), Problem> {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        if name.as_encoded_bytes().starts_with(COPY.as_bytes()) {
+        if name.as_encoded_bytes().starts_with(TEMPORARY.as_bytes()) {
             files::remove(&entry.path())?;
         }
     }
@@ -159,7 +153,9 @@ fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
     files::make_folder(folder, 0o755)?;
     let write = || -> io::Result<Metadata> {
         let mut source = File::open(from)?;
-        let mut file = tempfile::Builder::new().prefix(COPY).tempfile_in(folder)?;
+        let mut file = tempfile::Builder::new()
+            .prefix(TEMPORARY)
+            .tempfile_in(folder)?;
         io::copy(&mut source, &mut file)?;
         file.as_file()
             .set_permissions(Permissions::from_mode(0o755))?;
@@ -188,11 +184,11 @@ pub async fn kubelet_unit(
         (false, false) => return Ok(()),
     };
     // Also when an earlier run was killed after it wrote.
-    if changed || service::property(KUBELET, "NeedDaemonReload").await? == "yes" {
+    if changed || service::property(kubelet::UNIT, "NeedDaemonReload").await? == "yes" {
         service::daemon_reload().await?;
     }
     match plain {
-        true => enable(context, KUBELET).await,
+        true => enable(context, kubelet::UNIT).await,
         false => Ok(()),
     }
 }
@@ -200,12 +196,12 @@ pub async fn kubelet_unit(
 /// A unit or drop-in that the administrator wrote stays as it is. Returns whether anything changed.
 fn plain_unit(context: &Context) -> Result<bool, Problem> {
     let has_unit = context.paths.at(UNIT).symlink_metadata().is_ok();
-    let unit = !has_unit && write(context, UNIT, UNIT_TEXT)?;
+    let unit = !has_unit && write_config(context, UNIT, UNIT_TEXT)?;
     let drop_in = match has_foreign_drop_in(context)? {
         true => SECOND_DROPIN,
         false => UNIT_DROPIN,
     };
-    Ok(write(context, drop_in, UNIT_DROPIN_TEXT)? || unit)
+    Ok(write_config(context, drop_in, UNIT_DROPIN_TEXT)? || unit)
 }
 
 /// One of the administrator, or of an older package.
@@ -226,7 +222,7 @@ fn complete(context: &Context) -> Result<bool, Problem> {
     let is_there = |path: &&str| context.paths.at(path).exists();
     if !PACKAGED_DROPINS.iter().any(is_there) {
         let text = UNIT_DROPIN_TEXT.replace(FOLDER, PACKAGED_FOLDER);
-        return write(context, UNIT_DROPIN, &text);
+        return write_config(context, UNIT_DROPIN, &text);
     }
     files::remove(&file)?;
     Ok(there.is_some())
@@ -244,8 +240,9 @@ pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::install::testing::{Folder, context_under};
+    use crate::testing::context::{Folder, context_under};
     use quorate_proto::v1::ArtifactKind;
+    use sha2::{Digest, Sha256};
     use std::fs;
 
     fn binary(name: &str, version: &str, digest: &str) -> ArtifactRef {
@@ -374,8 +371,11 @@ mod tests {
                 .await
                 .expect("placed");
         }
-        let kept = backups::of(&target)
+        let kept = backups::Series::Permanent
+            .list(&target)
+            .expect("listed")
             .into_iter()
+            .map(|it| it.1)
             .flat_map(fs::read_to_string);
         assert_eq!(Vec::from_iter(kept), ["the host's"]);
         assert_eq!(fs::read_to_string(&target).expect("there"), "sha256:2");
@@ -387,7 +387,7 @@ mod tests {
         let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
         let read = |path| files::read_text(&context.paths.at(path)).expect("there");
         for path in [UNIT, UNIT_DROPIN] {
-            write(&context, path, "[Service]\nNice=-5\n").expect("written");
+            write_config(&context, path, "[Service]\nNice=-5\n").expect("written");
         }
         assert_eq!(plain_unit(&context), Ok(true));
         assert_eq!(plain_unit(&context), Ok(false));

@@ -3,12 +3,13 @@
 
 mod backoff;
 
-use super::containerd_host;
-use super::fetch::Fetches;
-use super::packages::of_kind;
+use super::downloads::Fetches;
+use super::packages::origin::of_kind;
+use crate::containerd::images::{Listing, listing};
+use crate::containerd::{CONTROL_PLANE, ctr, host_config};
 use crate::context::Context;
+use crate::host::files;
 use crate::host::tool::Tool;
-use crate::host::{files, service};
 use crate::paths::Paths;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
 use serde::{Deserialize, Serialize};
@@ -25,16 +26,7 @@ const AT_ONCE: usize = 2;
 const IMPORT: Duration = Duration::from_secs(600);
 /// The kubelet's garbage collection skips images with this label, from containerd 1.6.22 and 1.7.3.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
-/// What only a member of the control plane runs.
-const CONTROL_PLANE: [&str; 4] = [
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-scheduler",
-    "etcd",
-];
 
-/// What containerd holds: tag -> digest.
-type Listing = BTreeMap<String, String>;
 /// What was imported on this node, by tag.
 type Imports = BTreeMap<String, Imported>;
 
@@ -119,34 +111,6 @@ fn base_name(image: &str) -> &str {
     last.split(['@', ':']).next().unwrap_or(last)
 }
 
-/// The tags that containerd lists; empty when it does not run, as before it is installed.
-pub async fn listed() -> BTreeSet<String> {
-    listing().await.unwrap_or_default().into_keys().collect()
-}
-
-async fn listing() -> Result<Listing, Problem> {
-    // Asked first, as ctr waits ten seconds for a socket that is not there.
-    if service::active_state("containerd.service").await? != "active" {
-        return Err(
-            Problem::new("containerd-silent", "containerd is not running")
-                .next("quorate logs NODE containerd"),
-        );
-    }
-    let table = ctr(&["images", "ls"]).ok().await?.stdout;
-    // The columns begin with REF, TYPE and DIGEST.
-    let rows = table.lines().skip(1).filter_map(|row| {
-        let mut words = row.split_whitespace().map(str::to_owned);
-        Some((words.next()?, words.nth(1)?))
-    });
-    Ok(rows.collect())
-}
-
-fn ctr(arguments: &[&str]) -> Tool<'static> {
-    Tool::new("ctr")
-        .args(["--namespace", "k8s.io"])
-        .args(arguments.iter().copied())
-}
-
 /// Imports what is outdated, pins it, and records it last, so that an interrupted run is repeated.
 pub async fn bring(
     context: &Context,
@@ -189,7 +153,7 @@ async fn import_all(
     needed: &[ArtifactRef],
     fetches: &mut Fetches,
 ) -> Result<(), Problem> {
-    let snapshotter = containerd_host::current(&context.paths).snapshotter();
+    let snapshotter = host_config::current(&context.paths).snapshotter();
     let mut running = JoinSet::new();
     let mut tags = BTreeSet::new();
     for archive in needed {

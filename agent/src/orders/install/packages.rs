@@ -1,422 +1,285 @@
-//! Where each wanted package comes from: what is installed, an artifact, a delivered binary, or the apt source.
+//! Installs the required Debian packages and holds them.
 
-use super::installed::{Installed, provides};
-use super::version::{asked, compare, is_asked};
-use quorate_proto::v1::{ArtifactKind, ArtifactRef, ClusterConfig, Problem};
-use std::cmp::Ordering;
+mod apt;
+mod apt_source;
+pub mod dependencies;
+mod dpkg_repair;
+mod etcd_guard;
+pub mod installed;
+pub mod origin;
+pub mod required;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Way {
-    /// Installed, and as new as what was delivered.
-    Present,
-    /// The .deb with this digest.
-    Artifact(String),
-    /// Delivered as a plain program.
-    Binary,
-    /// From the apt source: what `apt-get install` is given.
-    Source(String),
-    Missing(Problem),
+use super::downloads::Fetches;
+use crate::context::Context;
+use crate::host::files;
+use crate::host::tool::Tool;
+use apt::Request;
+use dependencies::{Closure, Control, closure, parse_control};
+use installed::Installed;
+use origin::{Offer, Way, candidates, way};
+use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// What is to be done for the packages of one order.
+#[derive(Debug)]
+pub struct Plan {
+    pub ways: BTreeMap<String, Way>,
+    /// The .deb files to choose from; empty when none of the wanted packages needs one.
+    pub files: Vec<ArtifactRef>,
 }
 
-pub struct Offer<'a> {
-    pub installed: &'a Installed,
-    pub artifacts: &'a [ArtifactRef],
-    pub apt: bool,
-}
-
-/// As Debian's policy has it: letters, digits, plus, minus and dot. So no name can pass for an option or for a file.
-fn is_package_name(name: &str) -> bool {
-    name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit())
-        && name
-            .bytes()
-            .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"+-.".contains(&b))
-}
-
-/// Decides for one wanted package. An artifact goes before the apt source, as it needs no network and is one exact file.
-pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
-    if !is_package_name(package) {
-        let shown: String = package.chars().take(100).collect();
-        return Way::Missing(
-            Problem::new(
-                "package-malformed",
-                format!("{shown:?} is no package's name"),
-            )
-            .because("coordinator and agent of different versions"),
-        );
-    }
-    let asked = asked(package, cluster);
-    let artifact = newest(offer.artifacts, package, asked);
-    let present = offer.installed.answers_to(package);
-    if let Some(version) = present
-        && asked.is_none_or(|asked| is_asked(version, asked))
-        && artifact.is_none_or(|artifact| not_older(version, &artifact.version))
-    {
-        return Way::Present;
-    }
-    let provider = || {
-        asked
-            .is_none()
-            .then(|| provider(offer.artifacts, package))?
-    };
-    if let Some(artifact) = artifact.or_else(provider) {
-        return Way::Artifact(artifact.digest.clone());
-    }
-    if program(offer.artifacts, package, cluster).is_some() {
-        return match offer.installed.version(package) {
-            None => Way::Binary,
-            Some(there) => Way::Missing(packaged(package, there, cluster)),
-        };
-    }
-    if offer.apt {
-        return Way::Source(match asked {
-            // With Debian's revision it is one version, otherwise any revision of it.
-            Some(asked) if asked.contains('-') => format!("{package}={asked}"),
-            Some(asked) => format!("{package}={asked}-*"),
-            None => package.to_owned(),
-        });
-    }
-    Way::Missing(missing(package, asked, present))
-}
-
-/// A provided name may carry no version; then it is as good as any.
-fn not_older(version: &str, than: &str) -> bool {
-    version.is_empty() || compare(version, than) != Ordering::Less
-}
-
-fn newest<'a>(
-    artifacts: &'a [ArtifactRef],
-    package: &str,
-    asked: Option<&str>,
-) -> Option<&'a ArtifactRef> {
-    of_kind(artifacts, ArtifactKind::Deb)
-        .filter(|artifact| artifact.package == package)
-        .filter(|artifact| asked.is_none_or(|asked| is_asked(&artifact.version, asked)))
-        .max_by(|one, other| compare(&one.version, &other.version))
-}
-
-/// The newest artifact that provides the name, as Docker's containerd.io provides containerd.
-fn provider<'a>(artifacts: &'a [ArtifactRef], package: &str) -> Option<&'a ArtifactRef> {
-    of_kind(artifacts, ArtifactKind::Deb)
-        .filter(|artifact| {
-            provides(&artifact.provides)
-                .iter()
-                .any(|it| it.0 == package)
-        })
-        .max_by(|one, other| compare(&one.version, &other.version))
-}
-
-/// The programs that are installed as plain files, where they are not packaged.
-pub const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
-
-/// The delivered program of that name in the cluster's version.
-pub fn program<'a>(
-    artifacts: &'a [ArtifactRef],
-    name: &str,
-    cluster: &ClusterConfig,
-) -> Option<&'a ArtifactRef> {
-    let fits = |version: &str| {
-        version.is_empty()
-            || version.trim_start_matches('v') == cluster.version.trim_start_matches('v')
-    };
-    of_kind(artifacts, ArtifactKind::Binary)
-        .filter(|artifact| PROGRAMS.contains(&name) && artifact.name == name)
-        .filter(|artifact| fits(&artifact.version))
-        // One that says its version before one that says nothing.
-        .max_by_key(|artifact| !artifact.version.is_empty())
-}
-
-pub fn of_kind(
-    artifacts: &[ArtifactRef],
-    kind: ArtifactKind,
-) -> impl Iterator<Item = &ArtifactRef> {
-    artifacts
+/// Refuses with every package that has no source, before anything is changed.
+pub fn plan(names: &[String], cluster: &ClusterConfig, offer: &Offer<'_>) -> Result<Plan, Problem> {
+    let ways: BTreeMap<String, Way> = names
         .iter()
-        .filter(move |artifact| artifact.kind() == kind)
+        .map(|name| (name.clone(), way(name, cluster, offer)))
+        .collect();
+    let missing: Vec<&Problem> = ways.values().filter_map(as_missing).collect();
+    if let Some(problem) = together(&missing) {
+        return Err(problem);
+    }
+    let any = ways.values().any(|way| matches!(way, Way::Artifact(_)));
+    let files = match any {
+        true => candidates(offer.artifacts, cluster, offer.installed),
+        false => Vec::new(),
+    };
+    Ok(Plan {
+        ways,
+        files: files.into_iter().cloned().collect(),
+    })
 }
 
-/// The .deb artifacts that could be installed here: of each package the newest, if it is newer than what is there.
-pub fn candidates<'a>(
-    artifacts: &'a [ArtifactRef],
-    cluster: &ClusterConfig,
+fn as_missing(way: &Way) -> Option<&Problem> {
+    match way {
+        Way::Missing(problem) => Some(problem),
+        Way::Present | Way::Artifact(_) | Way::Binary | Way::Source(_) => None,
+    }
+}
+
+fn together(problems: &[&Problem]) -> Option<Problem> {
+    // The others have a way out of their own.
+    let other = problems.iter().find(|it| it.code != "package-missing");
+    let first = (*other.or(problems.first())?).clone();
+    if problems.len() == 1 || other.is_some() {
+        return Some(first);
+    }
+    let names: Vec<&str> = problems
+        .iter()
+        .map(|problem| problem.r#where.as_str())
+        .collect();
+    let names = names.join(", ");
+    Some(
+        Problem::new("package-missing", format!("no source for the packages {names}"))
+            .at(names.clone())
+            .because("they are not installed in the asked version, no artifacts hold them, and the cluster file allows no apt source")
+            .next(format!(
+                "quorate artifacts add the .deb files of {names} and of what they depend on, or allow apt sources in the cluster file (install.hostSources, install.apt)"
+            )),
+    )
+}
+
+impl Plan {
+    pub fn comes_as_package(&self, name: &str) -> bool {
+        match self.ways.get(name) {
+            Some(Way::Present | Way::Artifact(_) | Way::Source(_)) => true,
+            Some(Way::Binary | Way::Missing(_)) | None => false,
+        }
+    }
+
+    /// The packages of the chosen artifacts, which may only provide the wanted names.
+    fn wanted_files(&self) -> Vec<String> {
+        let is_chosen = |file: &&ArtifactRef| {
+            let way = Way::Artifact(file.digest.clone());
+            self.ways.values().any(|it| *it == way)
+        };
+        let chosen = self.files.iter().filter(is_chosen);
+        chosen.map(|file| file.package.clone()).collect()
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.ways.values().filter_map(as_source).cloned().collect()
+    }
+}
+
+fn as_source(way: &Way) -> Option<&String> {
+    match way {
+        Way::Source(name) => Some(name),
+        Way::Present | Way::Artifact(_) | Way::Binary | Way::Missing(_) => None,
+    }
+}
+
+/// Installs what the plan says. Does nothing when all is present.
+pub async fn bring(
+    context: &Context,
+    action: &Install,
+    plan: &Plan,
     installed: &Installed,
-) -> Vec<&'a ArtifactRef> {
-    of_kind(artifacts, ArtifactKind::Deb)
-        .filter(|artifact| {
-            let best = newest(
-                artifacts,
-                &artifact.package,
-                asked(&artifact.package, cluster),
-            );
-            best.is_some_and(|best| best.digest == artifact.digest)
-        })
-        .filter(|artifact| {
-            installed
-                .version(&artifact.package)
-                .is_none_or(|version| compare(version, &artifact.version) == Ordering::Less)
-        })
-        .collect()
+    fetches: &mut Fetches,
+) -> Result<(), Problem> {
+    let named = match action.apt.as_ref().filter(|apt| apt_source::is_named(apt)) {
+        Some(apt) => apt_source::place(context, apt)?,
+        None => false,
+    };
+    dpkg_repair::repair(context, &installed.broken).await?;
+    let names = plan.names();
+    let wanted = plan.wanted_files();
+    if !names.is_empty() || !wanted.is_empty() {
+        let folder = Folder::new(context)?;
+        let debs = folder.fill(&plan.files, fetches).await?;
+        let controls: Vec<Control> = debs.iter().map(|deb| deb.control.clone()).collect();
+        let closure = closure(&wanted, &controls, installed);
+        let request = request(action, &debs, &closure, names, installed);
+        if etcd_guard::needed(&request.packages) {
+            etcd_guard::place(&context.paths).await?;
+        }
+        context.say(format!("installing {}", request.packages.join(", ")));
+        let done = match action.apt {
+            Some(_) => apt::install_from_sources(context, &request, named).await,
+            None => apt::install(context, &request).await,
+        };
+        done.map_err(|problem| explain(problem, &closure, action.apt.is_some()))?;
+    }
+    hold(context, action, plan).await
 }
 
-fn missing(package: &str, asked: Option<&str>, present: Option<&str>) -> Problem {
-    let wanted = match asked {
-        Some(asked) => format!("{package} {asked}"),
-        None => package.to_owned(),
-    };
-    let there = match present {
-        Some(present) => format!("version {present} is installed"),
-        None => "it is not installed".to_owned(),
-    };
-    Problem::new("package-missing", format!("no source for the package {wanted}"))
-        .at(package)
+fn request(
+    action: &Install,
+    debs: &[Deb],
+    closure: &Closure,
+    names: Vec<String>,
+    installed: &Installed,
+) -> Request {
+    let chosen = debs
+        .iter()
+        .filter(|deb| closure.packages.contains(&deb.control.package));
+    let bare = |name: &String| name.split('=').next().unwrap_or(name).to_owned();
+    let mut packages: Vec<String> = closure.packages.iter().cloned().collect();
+    packages.extend(names.iter().map(bare));
+    Request {
+        files: chosen.map(|deb| deb.path.clone()).collect(),
+        held: packages.iter().any(|package| installed.held(package)),
+        download: action.apt.is_some(),
+        names,
+        packages,
+    }
+}
+
+fn explain(problem: Problem, closure: &Closure, apt: bool) -> Problem {
+    if !problem.next.is_empty() {
+        return problem; // of a package source
+    }
+    if closure.lacking.is_empty() || apt {
+        return problem.next("look at what apt-get says; the order is safe to repeat");
+    }
+    let lacking: Vec<&str> = closure.lacking.iter().map(String::as_str).collect();
+    let lacking = lacking.join(", ");
+    problem
         .because(format!(
-            "{there}, no artifact holds it, and the cluster file allows no apt source"
+            "what the packages depend on is neither installed nor among the artifacts: {lacking}"
         ))
         .next(format!(
-            "quorate artifacts add the .deb of {wanted} and of what it depends on, or allow apt sources in the cluster file (install.hostSources, install.apt)"
+            "quorate artifacts add the .deb files of {lacking}, or allow apt sources in the cluster file (install.hostSources, install.apt)"
         ))
 }
 
-/// Beside the package a program would be a second one: which of them runs would depend on the path, and on what dpkg does to the unit.
-fn packaged(package: &str, there: &str, cluster: &ClusterConfig) -> Problem {
-    let wanted = cluster.version.trim_start_matches('v');
-    let remove = format!("on this node: apt-get remove {package}");
-    let next = match compare(there, wanted) {
-        Ordering::Less => {
+/// Checks that every package is there, and holds them if asked. Of a provided name, the provider is held.
+async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Problem> {
+    let now = Installed::read().await?;
+    let packaged = plan.ways.keys().filter(|name| plan.comes_as_package(name));
+    let packaged: Vec<&str> = packaged.map(String::as_str).collect();
+    let absent: Vec<&str> = packaged
+        .iter()
+        .filter(|name| now.answers_to(name).is_none())
+        .copied()
+        .collect();
+    if !absent.is_empty() {
+        return Err(Problem::new(
+            "package-missing",
             format!(
-                "{remove}; or have it upgraded: quorate artifacts add the .deb of {package} {wanted}"
-            )
-        }
-        // apt takes no package back.
-        Ordering::Equal | Ordering::Greater => remove,
-    };
-    Problem::new(
-        "program-packaged",
-        format!("{package} {there} is installed, the cluster needs {wanted}"),
-    )
-    .at(package)
-    .because("it is a package, which the program among the artifacts does not replace")
-    .next(next)
+                "not installed after the installation: {}",
+                absent.join(", ")
+            ),
+        )
+        .next("look at /var/log/apt/term.log on the node"));
+    }
+    if !action.hold {
+        return Ok(());
+    }
+    let loose: Vec<String> = packaged
+        .into_iter()
+        .filter_map(|name| now.provider(name))
+        .filter(|name| !now.held(name))
+        .map(str::to_owned)
+        .collect();
+    if !loose.is_empty() {
+        context.say(format!("holding {}", loose.join(", ")));
+    }
+    apt::hold(&loose).await
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_proto::v1::Distribution;
+struct Deb {
+    path: PathBuf,
+    control: Control,
+}
 
-    fn deb(package: &str, version: &str) -> ArtifactRef {
-        ArtifactRef {
-            digest: format!("sha256:{package}{version}"),
-            kind: ArtifactKind::Deb as i32,
-            package: package.into(),
-            version: version.into(),
-            ..ArtifactRef::default()
+/// apt takes a file for a package only if its name ends in .deb. Removed with the value; what a killed run left, at the start.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new(context: &Context) -> Result<Self, Problem> {
+        let folder = context.paths.state().join("debs");
+        files::make_folder(&context.paths.state(), 0o700)?;
+        files::remove_tree(&folder)?;
+        files::make_folder(&folder, 0o700)?;
+        Ok(Folder(folder))
+    }
+
+    async fn fill(
+        &self,
+        artifacts: &[ArtifactRef],
+        fetches: &mut Fetches,
+    ) -> Result<Vec<Deb>, Problem> {
+        let mut debs = Vec::new();
+        for (number, artifact) in artifacts.iter().enumerate() {
+            let cached = fetches.take(artifact).await?;
+            let path = self.0.join(format!("{number}.deb"));
+            link(&cached, &path)?;
+            let control = read_control(&path).await.map_err(|problem| {
+                Problem::new("deb-unreadable", problem.what)
+                    .at(artifact.name.clone())
+                    .because("the artifact is not a Debian package")
+                    .next("add the right file with `quorate artifacts add`")
+            })?;
+            debs.push(Deb { path, control });
         }
+        Ok(debs)
     }
+}
 
-    fn binary(name: &str) -> ArtifactRef {
-        ArtifactRef {
-            name: name.into(),
-            kind: ArtifactKind::Binary as i32,
-            ..ArtifactRef::default()
-        }
+impl Drop for Folder {
+    fn drop(&mut self) {
+        // What stays is removed by the next run.
+        let _ = files::remove_tree(&self.0);
     }
+}
 
-    fn cluster() -> ClusterConfig {
-        ClusterConfig {
-            distribution: Distribution::Kubeadm as i32,
-            version: "v1.33.13".into(),
-            ..ClusterConfig::default()
-        }
-    }
+async fn read_control(path: &Path) -> Result<Control, Problem> {
+    let output = Tool::new("dpkg-deb")
+        .args(["--field", &path.display().to_string()])
+        .args(["Package", "Version", "Provides", "Depends", "Pre-Depends"])
+        .ok()
+        .await?;
+    Ok(parse_control(&output.stdout))
+}
 
-    fn installed(packages: &[(&str, &str)]) -> Installed {
-        let mut installed = Installed::default();
-        for (name, version) in packages {
-            installed.add(name, version, false);
-        }
-        installed
-    }
+/// A second name for the cached file, or a copy where the file system has no hard links.
+fn link(from: &Path, to: &Path) -> Result<(), Problem> {
+    std::fs::hard_link(from, to)
+        .or_else(|_| std::fs::copy(from, to).map(|_| ()))
+        .map_err(|error| failed(to, &error))
+}
 
-    fn kind(way: &Way) -> &str {
-        match way {
-            Way::Present => "present",
-            Way::Artifact(digest) => digest,
-            Way::Binary => "binary",
-            Way::Source(what) => what,
-            Way::Missing(_) => "missing",
-        }
-    }
-
-    #[test]
-    fn each_wanted_package_has_one_way() {
-        let runc = [
-            deb("runc", "1.1.5"),
-            deb("runc", "1.1.12"),
-            deb("etcd", "1"),
-        ];
-        let kube = [deb("kubeadm", "1.33.13-1.1"), deb("kubeadm", "1.34.0-1.1")];
-        let programs = [binary("kubeadm")];
-        type Row<'a> = (
-            &'a str,
-            &'a [(&'a str, &'a str)],
-            &'a [ArtifactRef],
-            bool,
-            &'a str,
-        );
-        let table: [Row; 13] = [
-            ("runc", &[("runc", "1.1.5")], &[], false, "present"),
-            ("runc", &[("runc", "1.1.12")], &runc, true, "present"),
-            (
-                "runc",
-                &[("runc", "1.1.5")],
-                &runc,
-                true,
-                "sha256:runc1.1.12",
-            ),
-            ("runc", &[], &runc, false, "sha256:runc1.1.12"),
-            ("runc", &[], &runc[2..], true, "runc"),
-            ("runc", &[], &[], false, "missing"),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.33.13-1.1")],
-                &[],
-                false,
-                "present",
-            ),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.32.0-1.1")],
-                &[],
-                false,
-                "missing",
-            ),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.32.0-1.1")],
-                &[],
-                true,
-                "kubeadm=1.33.13-*",
-            ),
-            ("kubeadm", &[], &kube, false, "sha256:kubeadm1.33.13-1.1"),
-            ("kubeadm", &[], &kube[1..], false, "missing"),
-            ("kubeadm", &[], &programs, true, "binary"),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.33.13-1.1")],
-                &programs,
-                true,
-                "present",
-            ),
-        ];
-        for (package, there, artifacts, apt, expected) in table {
-            let there = installed(there);
-            let offer = Offer {
-                installed: &there,
-                artifacts,
-                apt,
-            };
-            let way = way(package, &cluster(), &offer);
-            assert_eq!(kind(&way), expected, "{package} with {there:?} apt {apt}");
-        }
-    }
-
-    /// An old kubelet would stay, and an old kubeadm fail only when it is to form the cluster.
-    #[test]
-    fn a_program_replaces_no_package() {
-        let programs = PROGRAMS.map(binary);
-        for (version, apt, upgrades) in [
-            ("1.32.0-1.1", false, true),
-            ("1.32.0-1.1", true, true),
-            ("1.29.9-1.1", false, true),
-            ("1.34.0-1.1", false, false),
-        ] {
-            for name in PROGRAMS {
-                let offer = Offer {
-                    installed: &installed(&[(name, version)]),
-                    artifacts: &programs,
-                    apt,
-                };
-                let Way::Missing(problem) = way(name, &cluster(), &offer) else {
-                    panic!("{name} {version} would stay");
-                };
-                let remove = format!("apt-get remove {name}");
-                assert!(problem.next.contains(&remove), "{problem}");
-                let upgrade = problem.next.contains("quorate artifacts add");
-                assert_eq!(upgrade, upgrades, "{problem}");
-            }
-        }
-    }
-
-    /// As apt takes it.
-    #[test]
-    fn a_version_of_the_source_is_asked_for_with_or_without_its_revision() {
-        for (version, expected) in [
-            ("", "etcd-server"),
-            ("3.5.16", "etcd-server=3.5.16-*"),
-            ("3.4.23+dfsg-4", "etcd-server=3.4.23+dfsg-4"),
-        ] {
-            let cluster = ClusterConfig {
-                distribution: Distribution::Etcd as i32,
-                version: version.into(),
-                ..ClusterConfig::default()
-            };
-            let offer = Offer {
-                installed: &Installed::default(),
-                artifacts: &[],
-                apt: true,
-            };
-            assert_eq!(kind(&way("etcd-server", &cluster, &offer)), expected);
-        }
-    }
-
-    #[test]
-    fn a_missing_package_is_named_with_the_way_out() {
-        let there = installed(&[("kubelet", "1.30.0-1.1")]);
-        let offer = Offer {
-            installed: &there,
-            artifacts: &[],
-            apt: false,
-        };
-        let Way::Missing(problem) = way("kubelet", &cluster(), &offer) else {
-            panic!("kubelet of another version is no kubelet");
-        };
-        assert!(problem.what.contains("kubelet 1.33.13"), "{problem}");
-        assert!(problem.cause.contains("1.30.0-1.1"), "{problem}");
-        assert!(problem.next.contains("quorate artifacts add"), "{problem}");
-    }
-
-    #[test]
-    fn candidates_are_the_newest_that_are_not_there() {
-        let artifacts = [
-            deb("runc", "1.1.5"),
-            deb("runc", "1.1.12"),
-            deb("socat", "1.7"),
-            deb("kubeadm", "1.34.0-1.1"),
-        ];
-        let there = installed(&[("socat", "1.7")]);
-        let names: Vec<String> = candidates(&artifacts, &cluster(), &there)
-            .iter()
-            .map(|artifact| format!("{} {}", artifact.package, artifact.version))
-            .collect();
-        assert_eq!(names, ["runc 1.1.12"]);
-    }
-
-    #[test]
-    fn dockers_package_stands_in_for_containerd() {
-        let artifacts = [ArtifactRef {
-            provides: "containerd, runc".into(),
-            ..deb("containerd.io", "1.7.25-1")
-        }];
-        for (there, expected) in [
-            (&[][..], "sha256:containerd.io1.7.25-1"),
-            (&[("containerd", "1.6.20")], "present"),
-        ] {
-            let offer = Offer {
-                installed: &installed(there),
-                artifacts: &artifacts,
-                apt: false,
-            };
-            assert_eq!(kind(&way("containerd", &cluster(), &offer)), expected);
-        }
-    }
+fn failed(path: &Path, error: &std::io::Error) -> Problem {
+    Problem::new("file", format!("cannot lay out packages: {error}")).at(path.display().to_string())
 }

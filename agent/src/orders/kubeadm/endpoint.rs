@@ -1,16 +1,14 @@
-//! Moves a cluster to another endpoint: one file an order.
-//!
-//! - [`cluster`]: the cluster's objects; [`node`]: a node's files and its kubelet, [`files`]: which of them (pure);
-//! - [`proxy`]: kube-proxy on some nodes.
+//! Orders that move a cluster to another endpoint. [`cluster`] updates its objects, [`node`] updates one node's kubeconfigs, and
+//! [`restart_proxy`] restarts kube-proxy.
 
 pub mod cluster;
-mod files;
+mod kubeconfigs;
 pub mod node;
-pub mod proxy;
+pub mod restart_proxy;
 #[cfg(test)]
 mod tests;
 
-use crate::kube::carrier::{Place, text};
+use crate::kube::endpoint::{Place, text};
 use quorate_proto::v1::{Endpoint, Problem};
 
 fn place(endpoint: Option<&Endpoint>) -> Result<Option<Place>, Problem> {

@@ -1,19 +1,20 @@
 //! Updates kubeadm's ConfigMaps after `kubernetes.config` has changed. A worker reads its kubelet configuration from them when it joins.
 //! Only the objects whose documents changed are written, so edits that an administrator made to the others are kept.
 
-use super::config::Config;
-use super::documents::{self, Kind};
-use super::phase::{ask, phase};
-use super::{bootstrap, claim};
+use super::control_plane::bootstrap;
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
 use crate::kube::objects::{kube_proxy, kubeadm_config};
+use crate::kubeadm::command::{ask, phase};
+use crate::kubeadm::config::Config;
+use crate::kubeadm::documents::{self, Kind};
+use crate::kubeadm::ownership;
 use quorate_proto::v1::{Problem, UploadConfig};
 use serde_json::{Value, json};
 
 pub async fn run(context: &Context, action: &UploadConfig) -> Done {
-    claim::require(context)?;
+    ownership::require(context)?;
     let mut cluster = context.cluster()?.clone();
     let changes = Changes::between(&action.previous_documents, &cluster.kubeadm_documents)?;
     // After `kubeadm upgrade` the cluster runs a newer version than the cluster file names.
@@ -117,10 +118,10 @@ fn running_version(config_map: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
-    use crate::host::trial::{self, Programs};
     use crate::kube::testing::FakeApi;
-    use crate::orders::install::testing::{Folder, context_under};
+    use crate::testing::context::{Folder, context_under};
 
     fn document(kind: Kind, body: &str) -> Vec<String> {
         let (api_version, kind) = (kind.api_version(), kind.name());
@@ -173,18 +174,18 @@ mod tests {
         api.put(&path, json!({"metadata": {}, "spec": spec("old")}));
         let play = |words: &[&str], _: &str| {
             assert!(!words.contains(&"addon"), "{words:?}");
-            Some(Output {
-                stdout: "a.example/kube-proxy:v1\na.example/coredns:v2\n".into(),
-                ..Output::default()
-            })
+            Some(Output::fake(
+                0,
+                "a.example/kube-proxy:v1\na.example/coredns:v2\n",
+            ))
         };
         let programs = Programs {
             only_reads: |_| true,
             play: Box::new(play),
         };
-        trial::begin(programs, None);
+        fault_injection::begin(programs, None);
         let result = update_coredns(&context, "").await;
-        trial::end();
+        fault_injection::end();
         assert_eq!(result, Ok(()));
         assert_eq!(api.get(&path)["spec"], spec("a.example/coredns:v2"));
     }

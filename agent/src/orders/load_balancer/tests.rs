@@ -1,8 +1,9 @@
 //! The rendered configuration in the hands of a real HAProxy.
 
-use super::render::{FILE, Family, intact_digest, render};
 use super::*;
 use crate::etcd::testing::unique_network;
+use crate::haproxy::config::{Family, intact_digest, render};
+use crate::haproxy::{CONFIG_FILE, server_state};
 use crate::observe::load_balancer::view;
 use quorate_proto::v1::{Backend, Frontend, HealthCheck, Marks};
 use std::net::{IpAddr, SocketAddr};
@@ -249,7 +250,7 @@ async fn the_running_process_is_observed() {
     let mut order = order(vec![frontend("etcd", 23790, HealthCheck::Etcd, servers)]);
     order.stats_port = 0;
     let text = render(&order, Family::V4).unwrap();
-    files::write_atomic(&paths.at(FILE), text.as_bytes(), 0o644).unwrap();
+    files::write_atomic(&paths.at(CONFIG_FILE), text.as_bytes(), 0o644).unwrap();
     let marks = Marks {
         load_balancer: order.digest.clone(),
         ..Marks::default()
@@ -305,7 +306,7 @@ async fn the_running_process_is_observed() {
         "{seen:?}"
     );
 
-    files::write_atomic(&paths.at(FILE), b"global\n", 0o644).unwrap();
+    files::write_atomic(&paths.at(CONFIG_FILE), b"global\n", 0o644).unwrap();
     let edited = view(&paths, &marks).await.unwrap();
     assert!(edited.running && edited.digest.is_empty());
     assert_eq!(edited.problem.unwrap().code, "load-balancer-changed");
@@ -354,17 +355,17 @@ async fn a_new_process_knows_the_servers_health() {
         }
     };
 
-    health::forget(&paths).unwrap();
+    server_state::forget(&paths).unwrap();
     let first = start();
     until("2 3").await;
-    health::keep(&paths, &order).await;
-    let kept = std::fs::read_to_string(paths.at(health::FILE)).unwrap();
+    server_state::keep(&paths, &order).await;
+    let kept = std::fs::read_to_string(paths.at(haproxy::STATE_FILE)).unwrap();
     let (head, server) = kept.trim_end().rsplit_once('\n').unwrap();
     let mut server: Vec<&str> = server.split(' ').collect();
     assert_eq!((server[3], server[5], server[12]), ("n1", "2", "3"));
     (server[5], server[12]) = ("0", "0");
     let told = format!("{head}\n{}\n", server.join(" "));
-    std::fs::write(paths.at(health::FILE), told).unwrap();
+    std::fs::write(paths.at(haproxy::STATE_FILE), told).unwrap();
     drop(first);
     std::fs::remove_file(paths.at(socket::SOCKET)).unwrap();
     let _second = start();

@@ -50,13 +50,7 @@ pub(super) async fn add(
     tries: &mut Tries,
 ) -> Result<OrderResult, Ending> {
     loop {
-        let members = match via.members().await {
-            Ok(members) => members,
-            Err(failure) => {
-                tries.after(via, &failure).await?;
-                continue;
-            }
-        };
+        let members = tries.members(via).await?;
         match decide(&members, order) {
             Decision::AlreadyThere(id) => return Ok(added(&members, id, &order.name)),
             Decision::AddressTaken(id) => return Err(Ending::Refused(address_taken(id, order))),
@@ -171,8 +165,8 @@ fn learner_in_the_way(members: &[Member], order: &AddMember) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{learner, voter};
     use super::*;
+    use crate::orders::membership::tests::{learner, voter};
 
     fn order(expected: &[u64]) -> AddMember {
         AddMember {

@@ -45,13 +45,7 @@ pub(super) async fn promote(
     tries: &mut Tries,
 ) -> Result<OrderResult, Ending> {
     loop {
-        let members = match via.members().await {
-            Ok(members) => members,
-            Err(failure) => {
-                tries.after(via, &failure).await?;
-                continue;
-            }
-        };
+        let members = tries.members(via).await?;
         match decide(&members, order) {
             Decision::Missing => return Err(Ending::Failed(missing(&members, order))),
             Decision::AlreadyVoter => return Ok(promoted(order)),
@@ -118,8 +112,8 @@ fn not_started(order: &PromoteMember) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{learner, voter};
     use super::*;
+    use crate::orders::membership::tests::{learner, voter};
 
     #[test]
     fn decisions() {

@@ -84,13 +84,7 @@ pub(super) async fn remove(
     tries: &mut Tries,
 ) -> Result<OrderResult, Ending> {
     loop {
-        let members = match via.members().await {
-            Ok(members) => members,
-            Err(failure) => {
-                tries.after(via, &failure).await?;
-                continue;
-            }
-        };
+        let members = tries.members(via).await?;
         match decide(&members, order) {
             Decision::Gone => return Ok(OrderResult::default()),
             Decision::Mismatch => return Err(Ending::Refused(mismatch(&members, order))),
@@ -285,8 +279,8 @@ fn would_lose_quorum(target: &Member, rest: &[Member], healthy: &[(u64, u64)]) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{learner, voter};
     use super::*;
+    use crate::orders::membership::tests::{learner, voter};
 
     #[test]
     fn decisions() {

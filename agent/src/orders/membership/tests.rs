@@ -85,7 +85,7 @@ async fn join(cluster: &mut TestCluster, number: u8) -> PromoteMember {
 }
 
 #[tokio::test]
-async fn a_second_member_joins_and_leaves() {
+pub async fn a_second_member_joins_and_leaves() {
     let mut cluster = TestCluster::start().await;
     let first = voters(&cluster).await;
     let order = order_to_add(&cluster, 2, first.clone());
@@ -185,7 +185,7 @@ async fn leadership_is_handed_on_before_a_member_ends() {
         let before = leader().await;
         // A member that does not lead has nothing to hand on: only one of the two moves it.
         let leads = usize::from(first != before);
-        stop::give_up_leadership(&both[leads]).await.unwrap();
+        before_stop::give_up_leadership(&both[leads]).await.unwrap();
         let since = Instant::now();
         while leader().await == before || leader().await == 0 {
             assert!(since.elapsed() < AMPLE, "it still leads");
@@ -194,7 +194,9 @@ async fn leadership_is_handed_on_before_a_member_ends() {
     }
     let now = leader().await;
     let follows = usize::from(first == now);
-    stop::give_up_leadership(&both[follows]).await.unwrap();
+    before_stop::give_up_leadership(&both[follows])
+        .await
+        .unwrap();
     assert_eq!(leader().await, now, "a follower moved it");
 }
 
@@ -327,7 +329,7 @@ async fn a_member_does_not_stop_beside_one_that_has_just_died() {
     tokio::time::timeout(AMPLE, knows_that_it_votes)
         .await
         .unwrap();
-    stop::require_quorum_of_others(&third).await.unwrap();
+    before_stop::require_quorum_of_others(&third).await.unwrap();
     let leader = third.client.status().await.unwrap().leader;
     let first = via(&cluster, 1, AMPLE).client.status().await.unwrap();
     cluster.kill(if first.header.unwrap().member_id == leader {
@@ -335,6 +337,8 @@ async fn a_member_does_not_stop_beside_one_that_has_just_died() {
     } else {
         1
     });
-    let refused = stop::require_quorum_of_others(&third).await.unwrap_err();
+    let refused = before_stop::require_quorum_of_others(&third)
+        .await
+        .unwrap_err();
     assert_eq!(refused.code, "quorum-would-be-lost");
 }

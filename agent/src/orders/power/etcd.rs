@@ -1,8 +1,8 @@
 //! A member of an etcd cluster of its own. Asked to end, etcd hands leadership on by itself where there is anybody to take it.
 
 use crate::context::Context;
+use crate::etcd::standalone::{health, ownership, unit};
 use crate::host::service;
-use crate::orders::etcd::{claim, health, unit};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ const SHOWS_WITHIN: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
 
 pub async fn stop(context: &Context) -> Result<(), Problem> {
-    claim::require(context)?;
+    ownership::require(context)?;
     context.say("stopping etcd");
-    super::keep_down(unit::NAME).await
+    service::stop_and_disable(unit::NAME).await
 }
 
 pub async fn start(context: &Context) -> Result<(), Problem> {
-    claim::require(context)?;
+    ownership::require(context)?;
     context.say("starting etcd");
     service::reset_failed(unit::NAME).await?;
     unit::start(&context.paths).await?;

@@ -3,7 +3,7 @@
 //! Each side is sure of one direction only. An order that comes late, or runs again after a power cut, makes this clock look ahead: so
 //! this side tells that it is behind. A report that comes late makes it look behind: so the coordinator tells that it is ahead.
 
-use super::finding::{fatal, ok, warning};
+use crate::findings::{fatal, ok, warning};
 use quorate_proto::v1::{Finding, Preflight, Problem};
 use std::time::{SystemTime, UNIX_EPOCH};
 

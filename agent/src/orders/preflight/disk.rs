@@ -1,6 +1,7 @@
 //! Disks: how long etcd would wait for one, and how much is free.
 
-use super::finding::{fatal, ok, warning};
+use crate::findings::{fatal, ok, warning};
+use crate::host::files::nearest_existing;
 use nix::sys::statvfs::statvfs;
 use quorate_proto::v1::{Finding, Problem};
 use std::io::{self, Write};
@@ -64,13 +65,6 @@ impl Holds {
 pub struct Latency {
     pub p99: Duration,
     pub writes: usize,
-}
-
-/// The nearest folder that is there: what will be made below it lies on the same file system.
-pub fn existing(path: PathBuf) -> PathBuf {
-    path.ancestors()
-        .find(|folder| folder.is_dir())
-        .map_or_else(|| PathBuf::from("/"), Path::to_path_buf)
 }
 
 pub async fn check_latency(folder: PathBuf) -> Finding {
@@ -149,7 +143,7 @@ fn judge_latency(latency: Latency, place: &str) -> Finding {
 }
 
 pub fn check_space(folder: PathBuf, holds: Holds) -> Finding {
-    let folder = existing(folder);
+    let folder = nearest_existing(folder);
     let place = folder.display().to_string();
     match statvfs(&folder) {
         Ok(stat) => {
@@ -240,7 +234,7 @@ mod tests {
         assert!(measured.writes > 0 && measured.p99 > Duration::ZERO);
         assert_eq!(std::fs::read_dir(folder.path()).expect("folder").count(), 0);
         let absent = folder.path().join("a/b");
-        assert_eq!(existing(absent.clone()), folder.path());
+        assert_eq!(nearest_existing(absent.clone()), folder.path());
         assert_eq!(check_latency(absent).await.severity(), Warning);
     }
 

@@ -1,14 +1,16 @@
 //! Surroundings that get in the way: firewalls, proxies for addresses of the cluster, and name servers that pods cannot use.
 
+mod packet_filter;
 mod resolver;
 
-use super::finding::{ok, warning};
-use super::packet_filter;
 use super::role::Role;
 use crate::context::Context;
+use crate::findings::{ok, warning};
 use crate::host::service;
+use quorate_proto::cidr;
 use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 pub async fn check(
     context: &Context,
@@ -143,13 +145,8 @@ pub(crate) fn judge_proxy(variables: &BTreeMap<String, String>, addresses: &[Str
 
 /// By name, by domain, by block that holds the address or the block.
 fn excepted(address: &str, exceptions: &[&str]) -> bool {
-    use super::cidr::Block;
-    let block = |text: &str| {
-        Block::parse(text).or_else(|| {
-            let address: std::net::IpAddr = text.parse().ok()?;
-            Block::new(address, if address.is_ipv4() { 32 } else { 128 })
-        })
-    };
+    let block =
+        |text: &str| cidr::parse(text).or_else(|| Some(text.parse::<IpAddr>().ok()?.into()));
     exceptions.iter().any(|exception| {
         let domain = exception.trim_start_matches('*').trim_start_matches('.');
         let named = *exception == "*"
@@ -157,7 +154,7 @@ fn excepted(address: &str, exceptions: &[&str]) -> bool {
             || (!domain.is_empty() && address.ends_with(&format!(".{domain}")));
         let held = block(exception)
             .zip(block(address))
-            .is_some_and(|(outer, inner)| outer.holds(&inner));
+            .is_some_and(|(outer, inner)| outer.contains(&inner));
         named || held
     })
 }

@@ -1,9 +1,9 @@
 //! Container images that no artifact holds: they are here already, or have to come from their registries.
 
-use super::finding::{fatal, ok, warning};
-use super::reach::{Answer, connect};
-use crate::orders::install::containerd_host;
-use crate::orders::install::images::listed;
+use super::reachability::{Answer, connect};
+use crate::containerd::host_config;
+use crate::containerd::images::listed;
+use crate::findings::{fatal, ok, warning};
 use crate::paths::Paths;
 use quorate_proto::kubeadm::is_image;
 use quorate_proto::v1::{Finding, Problem};
@@ -74,7 +74,7 @@ fn address(registry: &str) -> (&str, u32) {
 
 /// Whether containerd may get there where we do not: by a mirror or by a proxy.
 fn leads_around(paths: &Paths, registry: &str) -> bool {
-    let config = containerd_host::current(paths);
+    let config = host_config::current(paths);
     let folders = config.config_path().unwrap_or_else(|| MIRRORS.to_owned());
     let describes = |folder: &str| {
         let mut named = ["_default", registry].into_iter();

@@ -1,12 +1,12 @@
 //! What an earlier cluster left on this machine.
 
-use super::finding::{fatal, of_path, ok, warning};
 use super::role::Role;
 use crate::context::Context;
+use crate::findings::{fatal, of_path, ok, warning};
+use crate::haproxy::{self, config};
 use crate::host::{files, service};
-use crate::orders::install::documents::Documents;
-use crate::orders::kubeadm::claim::RESET_WARNING;
-use crate::orders::load_balancer::{self, render};
+use crate::kubeadm::ownership::RESET_WARNING;
+use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Marks, Problem};
 use std::path::Path;
@@ -46,8 +46,8 @@ pub async fn check(
     let paths = &context.paths;
     let mut findings = vec![judge_mark(&marks.cluster_id, &cluster.id, &paths.marks())];
     if role.load_balancer && marks.load_balancer.is_empty() {
-        let config = files::read(&paths.at(render::FILE)).unwrap_or_default();
-        let state = service::active_state(load_balancer::UNIT).await;
+        let config = files::read(&paths.at(haproxy::CONFIG_FILE)).unwrap_or_default();
+        let state = service::active_state(haproxy::UNIT).await;
         let active = state.is_ok_and(|state| state == "active");
         findings.push(judge_haproxy(&String::from_utf8_lossy(&config), active));
     }
@@ -169,12 +169,12 @@ fn judge_haproxy(config: &str, active: bool) -> Finding {
         matches!(words.next()?, "frontend" | "listen").then(|| words.next())?
     });
     let frontends = frontends.collect::<Vec<_>>().join(", ");
-    if frontends.is_empty() || render::intact_digest(config).is_some() {
+    if frontends.is_empty() || config::intact_digest(config).is_some() {
         return ok(NAME, "HAProxy serves nothing else on this node");
     }
     let what = format!("HAProxy would no longer serve these frontends of the host: {frontends}");
     let problem = Problem::new("haproxy-in-use", what)
-        .at(render::FILE)
+        .at(haproxy::CONFIG_FILE)
         .because("quorate replaces the file, and restores it when the node is removed")
         .next("use another machine as the load balancer, or add HAProxyConfig to ignorePreflightErrors to have the file replaced");
     match active {
@@ -240,9 +240,11 @@ fn judge_kubelet(active: bool, configured: bool) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::super::role::testing::{control_plane, etcd_member, load_balancer, worker};
     use super::*;
-    use crate::marks;
+    use crate::orders::preflight::role::testing::{
+        control_plane, etcd_member, load_balancer, worker,
+    };
+    use crate::state::markers;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
     use std::fs;
 
@@ -310,10 +312,10 @@ mod tests {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
         let judge = || {
-            let mark = marks::load(&paths).expect("marks").cluster_id;
+            let mark = markers::load(&paths).expect("marks").cluster_id;
             judge_mark(&mark, "ours", &paths.marks())
         };
-        marks::update(&paths, |marks| marks.cluster_id = "theirs".into()).expect("marked");
+        markers::update(&paths, |marks| marks.cluster_id = "theirs".into()).expect("marked");
         let next = judge().problem.expect("a problem").next;
         assert!(next.contains("quorate node remove NAME"), "{next}");
         let (_, rest) = next.rsplit_once("then rm ").expect("a file");

@@ -1,10 +1,10 @@
 //! The machine itself: user, processors, memory, swap, operating system.
 
-use super::finding::{fatal, ok, warning};
 use super::role::Role;
 use crate::context::Context;
-use crate::orders::install::documents::Documents;
-use crate::orders::install::swap;
+use crate::findings::{fatal, ok, warning};
+use crate::host::swap;
+use crate::kubeadm::user_settings::Documents;
 use quorate_proto::v1::{Finding, Problem};
 
 /// kubeadm's least for a control plane.

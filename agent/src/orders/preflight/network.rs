@@ -1,6 +1,6 @@
 //! Names and addresses: the node's own and the cluster's endpoint.
 
-use super::finding::{fatal, ok, warning};
+use crate::findings::{fatal, ok, warning};
 use nix::ifaddrs::getifaddrs;
 use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
 use std::net::IpAddr;

@@ -1,20 +1,15 @@
 //! Ports that the role needs and another program holds.
 
-use super::finding::{fatal, ok, warning};
 use super::role::Role;
 use crate::context::Context;
-use crate::paths::Paths;
+use crate::findings::{fatal, ok, warning};
+use crate::net::listeners::{HAPROXY, holders};
 use quorate_proto::ports;
 use quorate_proto::v1::{ClusterConfig, Finding, OwnPort, Problem};
 use std::collections::BTreeMap;
-use std::fs;
 
 /// Port -> what it is for.
 type Wanted = BTreeMap<u16, Purpose>;
-/// As [`holders`] tells of it.
-pub const HAPROXY: &str = "haproxy (";
-/// Port -> inode of its listening socket.
-pub(crate) type Listening = BTreeMap<u16, u64>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Purpose {
@@ -52,18 +47,6 @@ pub fn check(
         .collect()
 }
 
-/// Who listens on a port now.
-pub fn holders(paths: &Paths) -> impl Fn(u16) -> Option<String> {
-    let listening = ["/proc/net/tcp", "/proc/net/tcp6"]
-        .map(|table| fs::read_to_string(paths.at(table)).unwrap_or_default())
-        .concat();
-    let listening = parse(&listening);
-    move |port| {
-        let inode = listening.get(&port)?;
-        Some(owner(paths, *inode).unwrap_or_else(|| "an unknown program".to_owned()))
-    }
-}
-
 fn name(port: u16) -> String {
     format!("Port-{port}")
 }
@@ -86,35 +69,6 @@ fn wanted(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> Wanted {
         }
     }
     wanted
-}
-
-/// `sl local_address rem_address st ... uid timeout inode`, state 0A is LISTEN.
-pub(crate) fn parse(table: &str) -> Listening {
-    table
-        .lines()
-        .filter_map(|line| {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let (local, state, inode) = (words.get(1)?, words.get(3)?, words.get(9)?);
-            let (_, port) = local.rsplit_once(':')?;
-            let port = u16::from_str_radix(port, 16).ok()?;
-            (*state == "0A").then(|| Some((port, inode.parse().ok()?)))?
-        })
-        .collect()
-}
-
-/// Name and number of the process with that socket.
-fn owner(paths: &Paths, inode: u64) -> Option<String> {
-    let socket = format!("socket:[{inode}]");
-    let processes = fs::read_dir(paths.at("/proc")).ok()?;
-    processes.flatten().find_map(|process| {
-        let number: u32 = process.file_name().to_str()?.parse().ok()?;
-        let mut files = fs::read_dir(process.path().join("fd")).ok()?.flatten();
-        files.find(|file| {
-            fs::read_link(file.path()).is_ok_and(|link| link.as_os_str() == socket.as_str())
-        })?;
-        let name = fs::read_to_string(process.path().join("comm")).ok()?;
-        Some(format!("{} (process {number})", name.trim()))
-    })
 }
 
 fn judge(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
@@ -145,8 +99,10 @@ fn judge(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::super::role::testing::{control_plane, etcd_member, load_balancer, worker};
     use super::*;
+    use crate::orders::preflight::role::testing::{
+        control_plane, etcd_member, load_balancer, worker,
+    };
     use quorate_proto::v1::{Endpoint, Severity};
 
     #[test]
@@ -171,18 +127,6 @@ mod tests {
     }
 
     #[test]
-    fn only_listening_sockets_hold_a_port() {
-        let table = "\
-  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
-   0: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000   104        0 24190 1
-   1: 0B00500A:192B 0C00500A:9C40 01 00000000:00000000 00:00000000 00000000     0        0 24191 1
-   2: 00000000000000000000000000000000:280A 00000000000000000000000000000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 24192 1
-";
-        let listening = parse(table);
-        assert_eq!(listening, BTreeMap::from([(2379, 24190), (10250, 24192)]));
-    }
-
-    #[test]
     fn a_held_port_names_its_holder() {
         let (member, balancer) = (
             Purpose::Member("kube-apiserver"),
@@ -202,17 +146,5 @@ mod tests {
             let what = found.problem.expect("problem").what;
             assert!(what.contains(holder.unwrap_or("free for")), "{what}");
         }
-    }
-
-    #[test]
-    fn a_real_listener_is_found_with_its_owner() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("listener");
-        let port = listener.local_addr().expect("address").port();
-        let paths = Paths::default();
-        let owner = holders(&paths)(port).expect("listening");
-        assert!(
-            owner.ends_with(&format!("(process {})", std::process::id())),
-            "{owner}"
-        );
     }
 }

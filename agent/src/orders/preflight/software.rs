@@ -1,18 +1,19 @@
 //! Whether the wanted packages can be had, and whether what is installed fits the cluster's version.
 
-use super::containerd_unit;
-use super::finding::{fatal, ok, warning};
+mod containerd_unit;
+
 use super::role::Role;
+use crate::containerd::config::{Generation, HostConfig};
+use crate::containerd::{CONFIG, host_config};
+use crate::findings::{fatal, ok, warning};
 use crate::host::tool::Tool;
-use crate::orders::install::containerd::CONFIG;
-use crate::orders::install::containerd_config::{Generation, HostConfig};
-use crate::orders::install::containerd_host;
+use crate::host::version::numbers;
 use crate::orders::install::images::for_role;
-use crate::orders::install::installed::Installed;
-use crate::orders::install::packages::{Offer, Way, way};
-use crate::orders::install::version::{compare, numbers};
-use crate::orders::install::wanted;
+use crate::orders::install::packages::installed::Installed;
+use crate::orders::install::packages::origin::{Offer, Way, way};
+use crate::orders::install::packages::required;
 use crate::paths::Paths;
+use quorate_proto::debian::version::compare;
 use quorate_proto::v1::{ClusterConfig, Finding, Preflight, Problem};
 use std::cmp::Ordering;
 
@@ -65,9 +66,8 @@ pub async fn check(
             .and_then(Generation::of)
             .unwrap_or(Generation::One);
         let unit = containerd_unit::check(paths, role.ours).await;
-        findings.push(
-            unit.unwrap_or_else(|| judge_host_config(containerd_host::load(paths), generation)),
-        );
+        findings
+            .push(unit.unwrap_or_else(|| judge_host_config(host_config::load(paths), generation)));
     }
     findings
 }
@@ -78,7 +78,7 @@ async fn check_packages(
     packages: &[String],
     offer: &Offer<'_>,
 ) -> Vec<Finding> {
-    let names = wanted::names(packages, role.containers(), cluster, offer).await;
+    let names = required::names(packages, role.containers(), cluster, offer).await;
     names
         .iter()
         .map(|name| judge_package(name, way(name, cluster, offer)))
@@ -243,8 +243,8 @@ fn judge_containerd(
 
 #[cfg(test)]
 mod tests {
-    use super::super::role::testing::etcd_member;
     use super::*;
+    use crate::orders::preflight::role::testing::etcd_member;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
     use quorate_proto::v1::{ArtifactKind, ArtifactRef, Distribution};
 

@@ -1,14 +1,14 @@
 //! The networks of pods and services, against this machine's addresses and routes.
 
-use super::cidr::{Block, Route, parse_list, routes_v4, routes_v6};
-use super::finding::{fatal, ok, warning};
 use super::role::Role;
 use crate::context::Context;
+use crate::findings::{fatal, ok, warning};
+use crate::host::routes::{Route, routes_v4, routes_v6};
+use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
+use quorate_proto::cidr::{self, IpNet, parse_list};
 use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
 
-/// kubeadm's own default.
-const SERVICES: &str = "10.96.0.0/12";
 /// Interfaces that container networks make: their routes are this cluster's, or go with the leftovers.
 const OF_CONTAINERS: [&str; 16] = [
     "cni",
@@ -45,7 +45,7 @@ pub fn check(
     routes.extend(routes_v6(&read("/proc/net/ipv6_route")));
     let pods = cluster.pod_subnet.as_str();
     let services = match cluster.service_subnet.as_str() {
-        "" => SERVICES,
+        "" => DEFAULT_SERVICE_SUBNET,
         named => named,
     };
     let endpoint = cluster.endpoint.iter().map(|it| it.host.as_str());
@@ -72,7 +72,7 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
         }
     };
     let taken = |address: &IpAddr| {
-        let block = blocks.iter().find(|block| block.contains(*address))?;
+        let block = blocks.iter().find(|block| block.contains(address))?;
         Some((*address, block))
     };
     if let Some((address, block)) = addresses.iter().find_map(taken) {
@@ -91,10 +91,14 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
             .any(|prefix| route.interface.starts_with(prefix));
         // Calico adds a blackhole route for each block of pod addresses on the node.
         let pod_block =
-            route.interface == NO_INTERFACE && blocks.iter().any(|it| it.holds(&route.block));
-        !container && !pod_block && !route.block.is_everything() && route.interface != "lo"
+            route.interface == NO_INTERFACE && blocks.iter().any(|it| it.contains(&route.block));
+        !container && !pod_block && route.block.prefix_len() > 0 && route.interface != "lo"
     };
-    let meets = |route: &Route| blocks.iter().find(|block| block.overlaps(&route.block));
+    let meets = |route: &Route| {
+        blocks
+            .iter()
+            .find(|block| cidr::overlap(block, &route.block))
+    };
     let met = routes
         .iter()
         .filter(foreign)
@@ -123,7 +127,7 @@ fn is_attached(route: &Route) -> bool {
     route.direct && route.interface != NO_INTERFACE
 }
 
-fn overlap(block: &Block, with: String, harm: &str) -> Problem {
+fn overlap(block: &IpNet, with: String, harm: &str) -> Problem {
     Problem::new("subnet-overlap", format!("{block} overlaps {with}"))
         .at(block.to_string())
         .because(harm)
@@ -138,7 +142,7 @@ fn judge_subnets(pods: &str, services: &str) -> Finding {
     let mut pairs = pods
         .iter()
         .flat_map(|pod| services.iter().map(move |service| (pod, service)));
-    match pairs.find(|(pod, service)| pod.overlaps(service)) {
+    match pairs.find(|(pod, service)| cidr::overlap(pod, service)) {
         None => ok(NAME, "pods and services are apart"),
         Some((pod, service)) => fatal(
             NAME,
@@ -158,7 +162,7 @@ mod tests {
 
     fn route(block: &str, interface: &str, direct: bool) -> Route {
         Route {
-            block: Block::parse(block).expect("block"),
+            block: cidr::parse(block).expect("block"),
             interface: interface.into(),
             direct,
         }

@@ -1,12 +1,13 @@
 //! Kernel: version, control groups, configuration, modules and settings that containers need.
 
-use super::finding::{fatal, of_path, ok, warning};
-use super::kernel_config;
+mod kernel_config;
+
 use super::role::Role;
 use crate::context::Context;
-use crate::orders::install::documents::Documents;
-use crate::orders::install::kernel::{MODULES, Module, unavailable};
-use crate::orders::install::version::numbers;
+use crate::findings::{fatal, of_path, ok, warning};
+use crate::host::kernel::{MODULES, Module, unavailable};
+use crate::host::version::numbers;
+use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
 

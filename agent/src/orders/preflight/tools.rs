@@ -1,6 +1,6 @@
 //! Programs that the kubelet and kubeadm call, and that every Debian has unless it was made small.
 
-use super::finding::{fatal, ok};
+use crate::findings::{fatal, ok};
 use crate::paths::Paths;
 use quorate_proto::v1::{Finding, Problem};
 

@@ -1,9 +1,9 @@
 //! One fresh connection through the endpoint, and what came of it.
 
-use super::caller::{Caller, Credentials, KUBE_SYSTEM, Questions};
+use super::client::{Caller, Credentials, KUBE_SYSTEM, Questions};
 use super::verdict::{Certificate, Seen};
-use crate::kube::http::{Answer, Call, Connection, authority};
-use crate::kube::serving::look;
+use crate::net::http::{Answer, Call, Connection, authority};
+use crate::net::tls_probe::look;
 use quorate_pki::{Name, der_signed_by, inspect_der};
 use quorate_proto::v1::Problem;
 use rustls_pki_types::ServerName;

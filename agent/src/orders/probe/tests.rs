@@ -1,6 +1,6 @@
 //! Probes against real etcd members, through endpoints that lead somewhere else.
 
-use super::caller::{Questions, with_pair};
+use super::client::{Questions, with_pair};
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::paths::Paths;

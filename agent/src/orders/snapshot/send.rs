@@ -1,13 +1,12 @@
 //! Sends a snapshot to the coordinator, piece by piece.
 
-use super::shelf::{Shelf, is_cluster_id};
 use crate::context::{Context, Done, Outcome};
-use crate::daemon::not_enrolled;
-use crate::identity::AgentIdentity;
-use crate::inbox::is_order_id;
 use crate::link::dial;
 use crate::link::failure::Failure;
 use crate::paths::Paths;
+use crate::state::identity::{AgentIdentity, not_enrolled};
+use crate::state::order_id::is_order_id;
+use crate::state::snapshot_store::{Shelf, is_cluster_id, unknown};
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::snapshot_part::Part;
@@ -85,11 +84,4 @@ async fn feed(
         }
         part = Part::Data(data);
     }
-}
-
-pub fn unknown(id: &str) -> Problem {
-    Problem::new("missing-snapshot", "this node has no such snapshot")
-        .at(id.chars().take(80).collect::<String>())
-        .because("it was the oldest and made room for a newer one")
-        .next("quorate snapshot list")
 }

@@ -35,10 +35,7 @@ pub async fn save(client: &EtcdClient, path: &Path) -> Result<Saved, Problem> {
         .open(path)
         .await
         .map_err(fail)?;
-    let mut stream = client
-        .snapshot()
-        .await
-        .map_err(|failure| failure.problem())?;
+    let mut stream = client.snapshot().await?;
     let mut check = Check::default();
     loop {
         let piece = tokio::time::timeout(STALLED, stream.message())

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::etcd::testing::TestCluster;
+use crate::state::snapshot_store;
 use std::os::unix::fs::PermissionsExt;
 
 /// As the coordinator makes them.
@@ -15,7 +16,7 @@ fn order(number: u32, keep: u32) -> TakeSnapshot {
 }
 
 #[tokio::test]
-async fn a_members_database_is_saved_once_and_whole() {
+pub async fn a_members_database_is_saved_once_and_whole() {
     let mut cluster = TestCluster::start().await;
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
@@ -26,7 +27,10 @@ async fn a_members_database_is_saved_once_and_whole() {
     assert_eq!(std::fs::metadata(file).unwrap().len(), first.bytes);
     let mode = std::fs::metadata(file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    assert_eq!(shelf::list(&paths, CLUSTER), std::slice::from_ref(&first));
+    assert_eq!(
+        snapshot_store::list(&paths, CLUSTER),
+        std::slice::from_ref(&first)
+    );
     // Killed before its result was told: the same one, whoever answers meanwhile.
     assert_eq!(
         take(&paths, CLUSTER, &access, &order(1, 2)).await.unwrap(),
@@ -37,7 +41,7 @@ async fn a_members_database_is_saved_once_and_whole() {
             .await
             .unwrap();
     }
-    let ids: Vec<String> = shelf::list(&paths, CLUSTER)
+    let ids: Vec<String> = snapshot_store::list(&paths, CLUSTER)
         .into_iter()
         .map(|info| info.id)
         .collect();
@@ -49,7 +53,7 @@ async fn a_members_database_is_saved_once_and_whole() {
         .await
         .unwrap_err();
     assert_eq!(problem.code, "etcd-unreachable");
-    assert_eq!(shelf::list(&paths, CLUSTER).len(), 2);
+    assert_eq!(snapshot_store::list(&paths, CLUSTER).len(), 2);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use super::{no, said};
 use crate::host::tool::Output;
+use crate::json::array;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 
@@ -93,8 +94,7 @@ fn is_whole(status: &Value) -> bool {
             .filter(|_| clean)
             .unwrap_or_default()
     };
-    let states = map["pgs_by_state"].as_array();
-    let mut states = states.into_iter().flatten();
+    let mut states = array(&map["pgs_by_state"]).iter();
     let clean = states.try_fold(0_u64, |sum, state| sum.checked_add(of(state)));
     clean.is_some() && map["num_pgs"].as_u64() == clean
 }
@@ -109,7 +109,7 @@ fn monitors(hosts: &Value, node: &str) -> Vec<String> {
 }
 
 fn osds(tree: &Value) -> Vec<String> {
-    let ids = tree.as_array().into_iter().flatten();
+    let ids = array(tree).iter();
     ids.filter_map(Value::as_u64)
         .map(|it| it.to_string())
         .collect()
@@ -149,11 +149,7 @@ mod tests {
     }
 
     fn output(code: i32, stdout: &str) -> Output {
-        Output {
-            code,
-            stdout: stdout.to_owned(),
-            stderr: String::new(),
-        }
+        Output::fake(code, stdout)
     }
 
     /// Monitor c is down, of which Ceph only warns.

@@ -52,19 +52,12 @@ async fn reports_on_the_endpoints_that_the_coordinator_watches() {
         }))
         .await;
     let watched = session
-        .next(|message| match message {
-            FromAgent::Report(report) => {
-                let dials = report.endpoint.map(|view| view.dials).unwrap_or_default();
-                dials.into_iter().next()
-            }
-            FromAgent::Hello(_)
-            | FromAgent::Done(_)
-            | FromAgent::Heartbeat(_)
-            | FromAgent::Accepted(_)
-            | FromAgent::Progress(_)
-            | FromAgent::LogReply(_)
-            | FromAgent::Features(_)
-            | FromAgent::Goodbye(_) => None,
+        .next(|message| {
+            let FromAgent::Report(report) = message else {
+                return None;
+            };
+            let dials = report.endpoint.map(|view| view.dials).unwrap_or_default();
+            dials.into_iter().next()
         })
         .await;
     assert_eq!(watched.and_then(|it| it.endpoint), Some(endpoint));

@@ -1,32 +1,19 @@
 //! The launcher over a pretended systemd, whose units are threads that run the real other side.
 
 use super::*;
-use crate::context::{Artifacts, Outcome};
+use crate::context::Outcome;
 use crate::host::files::write_atomic;
-use crate::inbox::is_order_id;
-use crate::journal::{Entry, Journal, path_of};
 use crate::runner::executor::Execute;
-use crate::testing::soon;
+use crate::state::journal::{Entry, Journal, path_of};
+use crate::state::order_id::is_order_id;
+use crate::testing::context::Folder;
+use crate::testing::fake_coordinator::soon;
 use quorate_proto::v1::agent_message::Message;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ArtifactRef, Install, JoinMaterial, NodeConfig, Order, OrderStatus};
-use std::future::Future;
-use std::path::PathBuf;
-use std::pin::Pin;
+use quorate_proto::v1::{Install, JoinMaterial, NodeConfig, Order, OrderStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const ID: &str = "01JD0000000000000000000001";
-
-struct NoArtifacts;
-
-impl Artifacts for NoArtifacts {
-    fn fetch<'a>(
-        &'a self,
-        _artifact: &'a ArtifactRef,
-    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
-        Box::pin(async { Err(Problem::new("none", "no artifacts here")) })
-    }
-}
 
 /// What the pretended unit does.
 #[derive(Clone, Copy, PartialEq)]
@@ -106,7 +93,7 @@ fn place() -> Place {
     let executor = Arc::new(Executor {
         paths: paths.clone(),
         execute,
-        artifacts: Arc::new(NoArtifacts),
+        artifacts: Arc::new(Folder::of(&[])),
     });
     Place {
         _folder: folder,

@@ -1,30 +1,30 @@
 //! A container that crashed because of a broken image waits up to five minutes for its next start. The kubelet keeps that delay in
 //! memory, so restarting it starts the container from the corrected image at once. Running containers are not affected.
 
-use super::ctr;
+use crate::containerd::ctr;
 use crate::context::Context;
 use crate::host::service;
-use crate::marks;
+use crate::kubeadm::kubelet;
+use crate::state::markers;
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
-const KUBELET: &str = "kubelet.service";
 /// The next step would otherwise still see the crash. A container that has simply finished never starts again.
 const STARTS_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(1);
 
 /// `replaced`: the tags that now have other content.
 pub async fn reset(context: &Context, replaced: &[&str]) -> Result<(), Problem> {
-    if replaced.is_empty() || service::active_state(KUBELET).await? != "active" {
+    if replaced.is_empty() || service::active_state(kubelet::UNIT).await? != "active" {
         return Ok(());
     }
-    let marks = marks::load(&context.paths)?;
+    let marks = markers::load(&context.paths)?;
     let joined = !marks.finished.is_empty() || !marks.worker.is_empty();
     if joined && !any_stopped(replaced).await? {
         return Ok(());
     }
     context.say("restarting the kubelet, so that crashed containers start from the new images");
-    service::restart(KUBELET).await?;
+    service::restart(kubelet::UNIT).await?;
     let deadline = Instant::now() + STARTS_WITHIN;
     while any_stopped(replaced).await? && Instant::now() < deadline {
         tokio::time::sleep(POLL).await;

@@ -96,8 +96,8 @@ async fn a_compressed_archive_is_decompressed_and_stays_in_the_cache() {
 
 #[tokio::test]
 async fn a_failed_import_leaves_only_the_archive() {
+    use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
-    use crate::host::trial::{self, Programs};
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("archive");
     std::fs::write(&file, [0x1f_u8, 0x8b]).unwrap();
@@ -106,9 +106,9 @@ async fn a_failed_import_leaves_only_the_archive() {
         only_reads: |_| true,
         play: Box::new(|words: &[&str], _: &str| words.contains(&"gzip").then(Output::default)),
     };
-    trial::begin(programs, None);
+    fault_injection::begin(programs, None);
     let imported = import("pause".into(), file, None).await;
-    trial::end();
+    fault_injection::end();
     assert_eq!(imported.unwrap_err().code, "image-import");
     assert_eq!(files::entries(folder.path()).unwrap(), ["archive"]);
 }

@@ -3,11 +3,11 @@
 use super::{place, url};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
-use crate::kube::carrier::text;
-use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config, tokens};
-use crate::orders::kubeadm::claim;
-use crate::orders::kubeadm::ready::until;
-use crate::orders::kubeadm::token::TOKENS;
+use crate::kube::endpoint::text;
+use crate::kube::objects::tokens::{self, TOKENS};
+use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
+use crate::kubeadm::ownership;
+use crate::kubeadm::wait::until;
 use jiff::Timestamp;
 use quorate_proto::v1::{Problem, SetClusterEndpoint};
 use serde_json::Value;
@@ -19,7 +19,7 @@ const ATTEMPTS: usize = 10;
 const SIGNED_WITHIN: Duration = Duration::from_secs(60);
 
 pub async fn run(context: &Context, order: &SetClusterEndpoint) -> Done {
-    claim::require(context)?;
+    ownership::require(context)?;
     let endpoint = place(order.endpoint.as_ref())?;
     let wanted = endpoint.as_ref().map(text);
     let mut api = Api::new(&context.paths)?;

@@ -2,39 +2,28 @@
 //!
 //! What is to be started anew is recorded before the first file changes: a kill in between is made good by the next run.
 
-use super::{files as rules, place, required};
+use super::{kubeconfigs as rules, place, required};
 use crate::context::{Context, Done, Outcome};
-use crate::host::{files, service};
-use crate::kube::carrier::{KUBECONFIGS, Place, USERS};
-use crate::kube::http::{Call, Connection};
+use crate::host::files;
+use crate::kube::endpoint::{KUBECONFIGS, Place, USERS};
 use crate::kube::kubeconfig::Kubeconfig;
-use crate::kube::own;
-use crate::orders::kubeadm::kubelet::UNIT;
-use crate::orders::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF, Layout};
-use crate::orders::kubeadm::ready::{self, until};
-use crate::orders::kubeadm::worker::kubelet_target;
-use crate::orders::kubeadm::{API_PORT, claim, due, root_kubeconfig};
-use jiff::Timestamp;
+use crate::kube::local_api_server;
+use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF, Layout};
+use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig};
+use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::v1::{Problem, SetNodeEndpoint};
-use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use zeroize::Zeroizing;
-
-/// The kubelet renews its Lease when it starts, and then every 10 s.
-const RENEWED_WITHIN: Duration = Duration::from_secs(60);
-const ANSWER: Duration = Duration::from_secs(5);
-const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 
 /// A file and its new text; `None`: it goes.
 type Change = (PathBuf, Option<Zeroizing<String>>);
 
 pub async fn run(context: &Context, order: &SetNodeEndpoint) -> Done {
-    claim::require(context)?;
+    ownership::require(context)?;
     let endpoint = required(order.endpoint.as_ref())?;
     let from = place(order.from.as_ref())?;
     let changes = plan(context, &endpoint, from.as_ref())?;
-    let due = due::record(context, changes.iter().map(|(file, _)| file.as_path()))?;
+    let due = pending_restarts::record(context, changes.iter().map(|(file, _)| file.as_path()))?;
     for (file, text) in &changes {
         context.say(format!("{}: now the new endpoint", file.display()));
         match text {
@@ -45,13 +34,13 @@ pub async fn run(context: &Context, order: &SetNodeEndpoint) -> Done {
     if context.node()?.member {
         root_kubeconfig::refresh(context);
     }
-    due::settle(context, &due).await?;
+    pending_restarts::settle(context, &due).await?;
     Ok(Outcome::done())
 }
 
 fn plan(context: &Context, endpoint: &Place, from: Option<&Place>) -> Result<Vec<Change>, Problem> {
     let layout = Layout::of(&context.paths);
-    let own = own::api_server(&context.paths).or_else(|| {
+    let own = local_api_server::api_server(&context.paths).or_else(|| {
         let node = context.node().ok().filter(|node| node.member)?;
         Some((node.address.clone(), API_PORT))
     });
@@ -91,66 +80,13 @@ fn read(file: &Path) -> Result<Option<Zeroizing<String>>, Problem> {
     Ok(bytes.map(|bytes| Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())))
 }
 
-/// Pods go on; the node stays Ready, as its controller waits for longer than this takes.
-pub async fn restart_kubelet(context: &Context) -> Result<(), Problem> {
-    context.say("starting the kubelet anew");
-    service::restart(UNIT).await?;
-    // The earlier process has ended: what is renewed from here on is the new one's.
-    let since = Timestamp::now();
-    ready::kubelet(context).await?;
-    renewed(context, since).await
-}
-
-/// Asked as the kubelet, with its own file, and so through the endpoint.
-async fn renewed(context: &Context, since: Timestamp) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
-    let path = format!("{LEASES}/{}", context.node()?.name);
-    until(
-        context,
-        "the kubelet to reach its API server",
-        RENEWED_WITHIN,
-        async || {
-            let target = kubelet_target(&layout).ok_or_else(|| {
-                Problem::new("kubeconfig", "the kubelet's file cannot be used")
-                    .at(layout.kubernetes(KUBELET_CONF).display().to_string())
-            })?;
-            let mut connection = Connection::open(&target, ANSWER).await?;
-            let answer = connection.call(Call::get(&path), ANSWER).await?;
-            let lease: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-            match answer.success() && is_newer(&lease, since) {
-                true => Ok(()),
-                false => Err(Problem::new(
-                    "lease-not-renewed",
-                    format!(
-                        "the kubelet has not renewed its Lease since; asked for it: {}",
-                        answer.status
-                    ),
-                )
-                .at(target.url())),
-            }
-        },
-    )
-    .await
-}
-
-fn is_newer(lease: &Value, since: Timestamp) -> bool {
-    let renewed = lease["spec"]["renewTime"].as_str();
-    renewed.is_some_and(|text| text.parse().is_ok_and(|time: Timestamp| time > since))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::install::testing::{Folder, context_under};
+    use crate::kube::testing::kubeconfig_for;
     use crate::paths::Paths;
-    use serde_json::json;
+    use crate::testing::context::{Folder, context_under};
     use std::os::unix::fs::PermissionsExt;
-
-    fn config(server: &str) -> String {
-        format!(
-            "clusters:\n- cluster:\n    server: {server}\n  name: c\ncontexts:\n- context: {{cluster: c, user: u}}\n  name: x\ncurrent-context: x\n"
-        )
-    }
 
     #[test]
     fn plans_and_keeps_modes() {
@@ -167,10 +103,15 @@ mod tests {
         let layout = Layout::of(&context.paths);
         let own = "https://10.0.0.1:6443";
         for name in ["admin.conf", "kubelet.conf", "scheduler.conf"] {
-            files::write_atomic(&layout.kubernetes(name), config(own).as_bytes(), 0o600).unwrap();
+            files::write_atomic(
+                &layout.kubernetes(name),
+                kubeconfig_for(own).as_bytes(),
+                0o600,
+            )
+            .unwrap();
         }
         let user = context.paths.at(USERS);
-        files::write_atomic(&user, config(own).as_bytes(), 0o640).unwrap();
+        files::write_atomic(&user, kubeconfig_for(own).as_bytes(), 0o640).unwrap();
         let endpoint = ("lb".to_owned(), 6443);
         let from = ("10.0.0.1".to_owned(), 6443);
         let changes = plan(&context, &endpoint, Some(&from)).unwrap();
@@ -185,18 +126,5 @@ mod tests {
             (0o600, 0o640)
         );
         assert!(plan(&context, &endpoint, Some(&from)).unwrap().is_empty());
-    }
-
-    #[test]
-    fn a_lease_of_the_new_kubelet() {
-        let since: Timestamp = "2026-11-21T12:00:00Z".parse().unwrap();
-        for (time, newer) in [
-            (json!("2026-11-21T12:00:00.000001Z"), true),
-            (json!("2026-11-21T11:59:59.999999Z"), false),
-            (json!(null), false),
-        ] {
-            let lease = json!({"spec": {"renewTime": time}});
-            assert_eq!(is_newer(&lease, since), newer, "{lease}");
-        }
     }
 }

@@ -2,31 +2,22 @@
 
 use super::*;
 use crate::context::Context;
+use crate::kube::objects::tokens::TOKENS;
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
 use crate::kube::testing::FakeApi;
-use crate::marks;
-use crate::orders::install::testing::{Folder, context_under};
-use crate::orders::kubeadm::token::TOKENS;
+use crate::state::markers;
+use crate::testing::context::on_control_plane;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_proto::v1::{ClusterConfig, Order, RestartKubeProxy, SetClusterEndpoint};
+use quorate_proto::v1::{RestartKubeProxy, SetClusterEndpoint};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const OLD: &str = "10.77.0.50:6443";
 
 fn context(api: &FakeApi) -> Context {
-    marks::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
-    let (mut context, _) = context_under(api.paths.clone(), Folder::of(&[]));
-    context.order = Arc::new(Order {
-        cluster: Some(ClusterConfig {
-            id: "c".into(),
-            ..ClusterConfig::default()
-        }),
-        ..Order::default()
-    });
-    context
+    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    on_control_plane(api)
 }
 
 fn endpoint() -> Option<Endpoint> {
@@ -166,7 +157,7 @@ async fn kube_proxy_starts_anew_on_the_given_nodes() {
     };
     let context = context(&api);
     // No kube-proxy at all: nothing to do.
-    proxy::run(&context, &order).await.unwrap();
+    restart_proxy::run(&context, &order).await.unwrap();
     let template = json!({"metadata": {"annotations": {}}});
     api.put(
         kube_proxy::DAEMON_SET,
@@ -193,10 +184,10 @@ async fn kube_proxy_starts_anew_on_the_given_nodes() {
             objects.insert(kube_proxy::PODS.to_owned(), list);
         }
     }));
-    proxy::run(&context, &order).await.unwrap();
+    restart_proxy::run(&context, &order).await.unwrap();
     let daemon_set = api.get(kube_proxy::DAEMON_SET);
     assert_eq!(kube_proxy::template(&daemon_set), "lb.example:6443");
     assert_eq!(api.get(path), Value::Null);
     api.before(Box::new(|method, path, _| panic!("{method} {path}")));
-    proxy::run(&context, &order).await.unwrap();
+    restart_proxy::run(&context, &order).await.unwrap();
 }

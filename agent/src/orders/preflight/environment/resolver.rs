@@ -1,7 +1,7 @@
 //! The name servers that CoreDNS will forward to. It takes them from the file that the kubelet gives to pods.
 
-use crate::orders::install::documents::Documents;
-use crate::orders::preflight::finding::{ok, warning};
+use crate::findings::{ok, warning};
+use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
 use serde_json::Value;

@@ -1,0 +1,39 @@
+//! Generates containerd's configuration, and manages its containers and images through `ctr` and the CRI.
+
+pub mod config;
+mod config_versions;
+pub mod containers;
+pub mod host_config;
+pub mod images;
+pub mod sandboxes;
+mod toml_tables;
+
+use crate::host::tool::Tool;
+use std::collections::BTreeSet;
+
+/// A control plane's containers, by what kubeadm calls them.
+pub const CONTROL_PLANE: [&str; 4] = [
+    "etcd",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+];
+
+pub const CONFIG: &str = "/etc/containerd/config.toml";
+pub const UNIT: &str = "containerd.service";
+
+pub fn ctr(arguments: &[&str]) -> Tool<'static> {
+    Tool::new("ctr")
+        .args(["--namespace", "k8s.io"])
+        .args(arguments.iter().copied())
+}
+
+/// Of the table TASK, PID, STATUS: everything that is not over.
+pub fn live_tasks(table: &str) -> BTreeSet<String> {
+    let rows = table.lines().skip(1).filter_map(|line| {
+        let mut words = line.split_whitespace();
+        let (id, status) = (words.next()?, words.nth(1)?);
+        (status != "STOPPED").then(|| id.to_owned())
+    });
+    rows.collect()
+}

@@ -1,0 +1,188 @@
+//! Stops containers through `ctr`: workloads first, then the API server, then etcd. The kubelet must be stopped, or it restarts them.
+//! Pod sandboxes keep running, since they only hold the pods' networks.
+
+use super::{CONTROL_PLANE, live_tasks};
+use crate::context::Context;
+use quorate_proto::v1::Problem;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// A pod's grace period, unless its author set another: the kubelet, which would know, is down.
+const GRACE: Duration = Duration::from_secs(30);
+/// After a signal that cannot be ignored.
+const KILLED_WITHIN: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_millis(500);
+const CALL: Duration = Duration::from_secs(20);
+
+const CONTAINER: &str = "labels.\"io.cri-containerd.kind\"==container";
+const NAME: &str = "labels.\"io.kubernetes.container.name\"";
+const NAMESPACE: &str = "labels.\"io.kubernetes.pod.namespace\"";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whose {
+    ControlPlane,
+    All,
+}
+
+/// What ends together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Workloads,
+    ApiServer,
+    Etcd,
+}
+
+impl Stage {
+    pub const ALL: [Stage; 3] = [Stage::Workloads, Stage::ApiServer, Stage::Etcd];
+
+    fn filters(self) -> Vec<String> {
+        match self {
+            Stage::Workloads => vec![
+                format!("{CONTAINER},{NAME}!=kube-apiserver,{NAME}!=etcd"),
+                format!("{CONTAINER},{NAMESPACE}!=kube-system"),
+            ],
+            Stage::ApiServer => vec![of_control_plane("kube-apiserver")],
+            Stage::Etcd => vec![of_control_plane("etcd")],
+        }
+    }
+
+    fn words(self) -> &'static str {
+        match self {
+            Stage::Workloads => "workloads",
+            Stage::ApiServer => "the API server",
+            Stage::Etcd => "etcd",
+        }
+    }
+}
+
+/// Users run an etcd or an API server of their own, too.
+fn of_control_plane(name: &str) -> String {
+    format!("{CONTAINER},{NAMESPACE}==kube-system,{NAME}=={name}")
+}
+
+pub async fn end(context: &Context, stage: Stage) -> Result<(), Problem> {
+    let begun = running(&stage.filters()).await?;
+    if begun.is_empty() {
+        return Ok(());
+    }
+    context.say(format!(
+        "stopping {}: {} containers",
+        stage.words(),
+        begun.len()
+    ));
+    signal(&begun, "SIGTERM").await;
+    let left = wait(stage, GRACE.min(context.time_left())).await?;
+    if left.is_empty() {
+        return Ok(());
+    }
+    context.say(format!(
+        "killing {} containers that have not ended within {} s",
+        left.len(),
+        GRACE.as_secs()
+    ));
+    signal(&left, "SIGKILL").await;
+    let left = wait(stage, KILLED_WITHIN.min(context.time_left())).await?;
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(Problem::new(
+        "containers-stay",
+        format!("{} containers do not end", left.len()),
+    )
+    .at(left.into_iter().collect::<Vec<_>>().join(", "))
+    .because("their processes wait for a disk or a network file system")
+    .next("restore that disk or file system; the step is tried again"))
+}
+
+/// As a crash would: nobody is asked, and what others need does not end last.
+pub async fn kill(context: &Context, whose: Whose) -> Result<(), Problem> {
+    let filters: Vec<String> = match whose {
+        Whose::All => vec![CONTAINER.to_owned()],
+        Whose::ControlPlane => CONTROL_PLANE.map(of_control_plane).into(),
+    };
+    let begun = running(&filters).await?;
+    context.say(format!("killing {} containers", begun.len()));
+    signal(&begun, "SIGKILL").await;
+    Ok(())
+}
+
+/// Whether the container of this control plane component runs.
+pub async fn is_running(component: &str) -> Result<bool, Problem> {
+    Ok(!running(&[of_control_plane(component)]).await?.is_empty())
+}
+
+/// What is left of the stage at the end of this time.
+async fn wait(stage: Stage, within: Duration) -> Result<BTreeSet<String>, Problem> {
+    let since = Instant::now();
+    loop {
+        let left = running(&stage.filters()).await?;
+        if left.is_empty() || since.elapsed() >= within {
+            return Ok(left);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Those that fit any of the filters.
+async fn running(filters: &[String]) -> Result<BTreeSet<String>, Problem> {
+    let filters = filters.iter().map(String::as_str);
+    let words: Vec<&str> = ["containers", "ls", "--quiet"]
+        .into_iter()
+        .chain(filters)
+        .collect();
+    let listed = ctr(&words).await?;
+    let tasks = ctr(&["tasks", "ls"]).await?;
+    let running = live_tasks(&tasks);
+    Ok(listed
+        .split_whitespace()
+        .filter(|id| running.contains(*id))
+        .map(str::to_owned)
+        .collect())
+}
+
+/// One that has ended meanwhile is what was wanted; what is left is counted afterwards.
+async fn signal(containers: &BTreeSet<String>, signal: &str) {
+    for id in containers {
+        if let Err(problem) = ctr(&["tasks", "kill", "--signal", signal, id]).await {
+            tracing::debug!(%problem, %id, "a container was not signalled");
+        }
+    }
+}
+
+async fn ctr(words: &[&str]) -> Result<String, Problem> {
+    let output = super::ctr(words).timeout(CALL).ok().await?;
+    Ok(output.stdout)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whoever_has_not_stopped_is_alive() {
+        let table = "TASK    PID     STATUS    \naa      123     RUNNING\nbb      124     STOPPED\ncc      0       UNKNOWN\n";
+        assert_eq!(live_tasks(table), ["aa", "cc"].map(String::from).into());
+        assert_eq!(live_tasks("TASK PID STATUS\n"), BTreeSet::new());
+    }
+
+    #[test]
+    fn every_container_is_of_one_stage() {
+        for (namespace, name, stage) in [
+            ("kube-system", "etcd", Stage::Etcd),
+            ("kube-system", "kube-apiserver", Stage::ApiServer),
+            ("kube-system", "kube-scheduler", Stage::Workloads),
+            ("shop", "etcd", Stage::Workloads),
+            ("shop", "web", Stage::Workloads),
+        ] {
+            let is = [
+                CONTAINER.to_owned(),
+                format!("{NAMESPACE}=={namespace}"),
+                format!("{NAME}=={name}"),
+            ];
+            let holds = |part: &str| is.contains(&part.replace("!=", "==")) != part.contains("!=");
+            let takes = |it: &Stage| it.filters().iter().any(|it| it.split(',').all(holds));
+            let all: Vec<Stage> = Stage::ALL.into_iter().filter(takes).collect();
+            assert_eq!(all, [stage], "{namespace}/{name}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! Lists the images that containerd holds.
+
+use super::ctr;
+use crate::host::service;
+use quorate_proto::v1::Problem;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What containerd holds: tag -> digest.
+pub type Listing = BTreeMap<String, String>;
+
+/// The tags that containerd lists; empty when it does not run, as before it is installed.
+pub async fn listed() -> BTreeSet<String> {
+    listing().await.unwrap_or_default().into_keys().collect()
+}
+
+pub async fn listing() -> Result<Listing, Problem> {
+    // Asked first, as ctr waits ten seconds for a socket that is not there.
+    if service::active_state(super::UNIT).await? != "active" {
+        return Err(
+            Problem::new("containerd-silent", "containerd is not running")
+                .next("quorate logs NODE containerd"),
+        );
+    }
+    let table = ctr(&["images", "ls"]).ok().await?.stdout;
+    // The columns begin with REF, TYPE and DIGEST.
+    let rows = table.lines().skip(1).filter_map(|row| {
+        let mut words = row.split_whitespace().map(str::to_owned);
+        Some((words.next()?, words.nth(1)?))
+    });
+    Ok(rows.collect())
+}

@@ -1,0 +1,235 @@
+//! Copies the tool that reads and restores snapshots out of etcd's image, because kubeadm does not install one.
+
+use super::restore::{self, Restorer};
+use crate::containerd;
+use crate::host::files;
+use crate::host::tool::Tool;
+use crate::host::version::numbers;
+use crate::paths::Paths;
+use quorate_proto::v1::Problem;
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Mounting an image unpacks nothing: it is unpacked already.
+const MOUNT_LIMIT: Duration = Duration::from_secs(60);
+/// etcdutl is the tool since etcd 3.5. etcdctl could restore until 3.6.
+const PROGRAMS: [&str; 2] = ["etcdutl", "etcdctl"];
+const FOLDER: &str = "usr/local/bin";
+
+/// Each has its own directory, because both may run at once.
+#[derive(Clone, Copy)]
+pub enum Purpose {
+    Recovery,
+    AddingSnapshot,
+}
+
+/// The copy is on disk until this is dropped, because /run may not hold programs.
+pub struct EtcdTool {
+    pub restorer: Restorer,
+    folder: PathBuf,
+}
+
+impl EtcdTool {
+    /// Falls back to an etcdutl that the administrator has installed.
+    pub async fn find(paths: &Paths, image: &str, purpose: Purpose) -> Result<Self, Problem> {
+        let folder = paths.state().join(match purpose {
+            Purpose::Recovery => "etcd-tool",
+            Purpose::AddingSnapshot => "etcd-tool-add",
+        });
+        let restorer = match from_image(image, &folder).await {
+            Ok(restorer) => restorer,
+            Err(problem) => {
+                let _ = files::remove_tree(&folder);
+                let installed = Restorer::find(&["etcdutl".into()]).await;
+                installed.map_err(|_| {
+                    Problem::new("tool-missing", "this node has no tool that restores a snapshot")
+                        .at(image)
+                        .because(problem.what)
+                        .next("install etcdutl of etcd's version as /usr/local/bin/etcdutl on this node, then run the command again")
+                })?
+            }
+        };
+        Ok(EtcdTool { restorer, folder })
+    }
+}
+
+impl Drop for EtcdTool {
+    fn drop(&mut self) {
+        let _ = files::remove_tree(&self.folder);
+    }
+}
+
+/// The revision of a snapshot, read with the image's tool on a control plane and with the host's on any other node.
+pub async fn revision(paths: &Paths, snapshot: &Path) -> Result<u64, Problem> {
+    let Some(image) = image(paths) else {
+        let installed = Restorer::find(&restore::programs()).await?;
+        return installed.revision(snapshot).await;
+    };
+    let tool = EtcdTool::find(paths, &image, Purpose::AddingSnapshot).await?;
+    tool.restorer.revision(snapshot).await
+}
+
+/// The image of etcd's static pod, whose manifest is in tmp while a recovery has stopped it.
+fn image(paths: &Paths) -> Option<String> {
+    ["manifests", "tmp"].into_iter().find_map(|folder| {
+        let text = files::read_text(&paths.kubernetes().join(folder).join("etcd.yaml")).ok()?;
+        let pod: serde_json::Value = serde_saphyr::from_str(&text).ok()?;
+        Some(pod["spec"]["containers"][0]["image"].as_str()?.to_owned())
+    })
+}
+
+async fn from_image(image: &str, folder: &Path) -> Result<Restorer, Problem> {
+    let target = folder.join("image");
+    let mount = target.display().to_string();
+    let unmount = || ctr(&["images", "unmount", "--rm", &mount]).ok();
+    // An earlier run may have been killed while the image was mounted.
+    if target.exists() {
+        let _ = unmount().await;
+    }
+    files::remove_tree(folder)?;
+    files::make_folder(folder, 0o700)?;
+    files::make_folder(&target, 0o700)?;
+    ctr(&["images", "mount", image, &mount]).ok().await?;
+    let found = first_that_restores(&target.join(FOLDER), folder).await;
+    unmount().await?;
+    found
+}
+
+async fn first_that_restores(from: &Path, to: &Path) -> Result<Restorer, Problem> {
+    for name in candidates(files::entries(from)?) {
+        let (source, program) = (from.join(&name), to.join(&name));
+        // An absolute link is resolved on the host, where it may lead nowhere.
+        if !source.exists() {
+            continue;
+        }
+        std::fs::copy(&source, &program).map_err(|error| {
+            Problem::new("file", format!("cannot copy etcd's tool: {error}"))
+                .at(source.display().to_string())
+        })?;
+        if let Ok(restorer) = Restorer::find(&[program]).await {
+            return Ok(restorer);
+        }
+    }
+    let what = "etcd's image has neither etcdutl nor an etcdctl that can restore";
+    Err(Problem::new("tool-missing", what))
+}
+
+/// The image's own tools, then those of other versions that it bundles, newest first. The image of Kubernetes 1.34.0 and 1.34.1 has no
+/// etcdutl, but an etcdctl-3.5.x. Tools before 3.5 cannot raise the revision, which Kubernetes needs.
+fn candidates(names: Vec<String>) -> Vec<String> {
+    let rank = |name: &str| {
+        let (program, version) = match name.split_once('-') {
+            Some((program, version)) => (program, numbers(version)?),
+            None => (name, (u32::MAX, 0, 0)),
+        };
+        let position = PROGRAMS.iter().position(|it| *it == program)?;
+        (version >= (3, 5, 0)).then_some((Reverse(version), position))
+    };
+    let mut ranked: Vec<_> = names
+        .into_iter()
+        .filter_map(|name| Some((rank(&name)?, name)))
+        .collect();
+    ranked.sort();
+    ranked.into_iter().map(|(_, name)| name).collect()
+}
+
+fn ctr(arguments: &[&str]) -> Tool<'static> {
+    containerd::ctr(arguments).timeout(MOUNT_LIMIT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::fault_injection;
+    use crate::host::tool::Output;
+
+    /// The program that is chosen when the image holds `image` and only `able` can restore.
+    async fn chosen(image: &'static [&str], able: &'static [&str]) -> Result<String, Problem> {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        let play = move |words: &[&str], _: &str| {
+            let mut output = Output::default();
+            match words {
+                ["ctr", .., "mount", _, target] => {
+                    for name in image {
+                        files::testing::touch(&Path::new(target).join(FOLDER).join(name));
+                    }
+                }
+                [program, ..] if able.iter().any(|it| Path::new(program).ends_with(it)) => {
+                    output.stdout = "--data-dir".into();
+                }
+                _ => {}
+            }
+            Some(output)
+        };
+        let programs = fault_injection::Programs {
+            only_reads: |_| false,
+            play: Box::new(play),
+        };
+        fault_injection::begin(programs, None);
+        let found = EtcdTool::find(&paths, "etcd:3.6.4-0", Purpose::Recovery).await;
+        let asked = fault_injection::end().effects;
+        found.map(drop)?;
+        assert!(files::entries(&paths.state()).unwrap().is_empty());
+        let mut asked = asked
+            .iter()
+            .filter_map(|it| it.strip_suffix(" snapshot restore --help"));
+        let last = asked.next_back().unwrap();
+        Ok(last.replace(
+            &paths.state().join("etcd-tool").display().to_string(),
+            "image",
+        ))
+    }
+
+    #[tokio::test]
+    async fn the_newest_tool_that_can_restore_is_chosen() {
+        const BUNDLE: &[&str] = &[
+            "etcd",
+            "etcdctl",
+            "etcdctl-3.4.18",
+            "etcdctl-3.5.9",
+            "etcdctl-3.5.21",
+            "etcdctl-3.6.4",
+        ];
+        let both = chosen(&["etcdctl", "etcdutl"], &["etcdctl", "etcdutl"]).await;
+        assert_eq!(both.unwrap(), "image/etcdutl");
+        let older = chosen(
+            BUNDLE,
+            &["etcdctl-3.4.18", "etcdctl-3.5.9", "etcdctl-3.5.21"],
+        )
+        .await;
+        assert_eq!(older.unwrap(), "image/etcdctl-3.5.21");
+        assert_eq!(chosen(BUNDLE, &["etcdutl"]).await.unwrap(), "etcdutl");
+        let none = chosen(BUNDLE, &["etcdctl-3.4.18"]).await.unwrap_err();
+        assert!(none.next.contains("/usr/local/bin/etcdutl"), "{none}");
+    }
+
+    #[tokio::test]
+    async fn a_control_plane_reads_a_snapshot_without_a_tool_on_the_host() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        let manifest = paths.kubernetes().join("manifests/etcd.yaml");
+        files::write_atomic(&manifest, b"spec: {containers: [{image: etcd}]}", 0o600).unwrap();
+        let play = |words: &[&str], _: &str| {
+            let stdout = match words {
+                ["ctr", .., "mount", "etcd", target] => {
+                    files::testing::touch(&Path::new(target).join(FOLDER).join("etcdutl"));
+                    ""
+                }
+                ["etcdutl" | "etcdctl", ..] => return None,
+                [.., "--help"] => "--data-dir",
+                _ => r#"{"revision": 42}"#,
+            };
+            Some(Output::fake(0, stdout))
+        };
+        let programs = fault_injection::Programs {
+            only_reads: |_| true,
+            play: Box::new(play),
+        };
+        fault_injection::begin(programs, None);
+        let read = revision(&paths, Path::new("snapshot.db")).await;
+        fault_injection::end();
+        assert_eq!(read, Ok(42));
+    }
+}

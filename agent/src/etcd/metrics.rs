@@ -1,0 +1,124 @@
+//! Reads the etcd metrics that a leadership transfer and a graceful stop depend on. Both distributions serve them on a separate
+//! loopback port, which stays reachable while client traffic is paused.
+
+use super::access::LOOPBACKS;
+use crate::net::http::plain_get;
+use quorate_proto::v1::Problem;
+use std::time::Duration;
+
+pub const METRICS_PORT: u16 = 2381;
+const WITHIN: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Gauges {
+    pub has_leader: bool,
+    /// How often a new leader was seen.
+    pub leaders: u64,
+    /// Writes that are under way.
+    pub pending: u64,
+}
+
+/// Requests since etcd began. Not streams, locks and elections, which wait for as long as their clients like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Requests {
+    pub begun: u64,
+    pub answered: u64,
+}
+
+pub async fn requests() -> Result<Requests, Problem> {
+    parse_requests(&page(WITHIN).await?).ok_or_else(|| silent_on("requests"))
+}
+
+pub async fn read() -> Result<Gauges, Problem> {
+    parse(&page(WITHIN).await?).ok_or_else(|| silent_on("leader"))
+}
+
+fn silent_on(subject: &str) -> Problem {
+    let what = format!("etcd's metrics say nothing of its {subject}");
+    Problem::new("etcd-metrics", what)
+        .at(format!("port {METRICS_PORT}, /metrics"))
+        .because("another program listens there, or a version that this agent does not know")
+}
+
+/// All of its numbers, as it writes them.
+pub async fn page(within: Duration) -> Result<String, Problem> {
+    let [first, other] = LOOPBACKS;
+    let answer = match plain_get(first, METRICS_PORT, "/metrics", within).await {
+        Ok(answer) => answer,
+        Err(missed) => plain_get(other, METRICS_PORT, "/metrics", within)
+            .await
+            .map_err(|_| missed)?,
+    };
+    Ok(String::from_utf8_lossy(&answer.body).into_owned())
+}
+
+/// Whether the member follows a leader. It does so before it answers clients, which it keeps waiting until it has all of the data.
+pub async fn follows() -> bool {
+    read().await.is_ok_and(|it| it.has_leader)
+}
+
+pub(crate) fn parse(text: &str) -> Option<Gauges> {
+    let value = |name: &str| {
+        let line = |line: &str| line.strip_prefix(name)?.trim().parse::<f64>().ok();
+        text.lines().find_map(line)
+    };
+    Some(Gauges {
+        has_leader: value("etcd_server_has_leader ")? > 0.0,
+        leaders: value("etcd_server_leader_changes_seen_total ")? as u64,
+        pending: value("etcd_server_proposals_pending ")? as u64,
+    })
+}
+
+pub(crate) fn parse_requests(text: &str) -> Option<Requests> {
+    let sum = |name: &str| {
+        let value = |line: &str| {
+            let (labels, value) = line.strip_prefix(name)?.split_once('}')?;
+            let short = [r#"grpc_type="unary""#, r#"grpc_service="etcdserverpb."#];
+            let short = short.iter().all(|label| labels.contains(label));
+            short.then(|| value.trim().parse::<f64>().ok())?
+        };
+        text.lines().filter_map(value).reduce(|sum, it| sum + it)
+    };
+    Some(Requests {
+        begun: sum("grpc_server_started_total{")? as u64,
+        answered: sum("grpc_server_handled_total{")? as u64,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_those_that_end_by_themselves() {
+        let text = r#"# TYPE grpc_server_handled_total counter
+grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1.000001e+06
+grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 2
+grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1.000004e+06
+grpc_server_started_total{grpc_method="LeaseGrant",grpc_service="etcdserverpb.Lease",grpc_type="unary"} 1
+grpc_server_started_total{grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary"} 7
+grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 9
+"#;
+        let expected = Requests {
+            begun: 1_000_005,
+            answered: 1_000_003,
+        };
+        assert_eq!(parse_requests(text), Some(expected));
+        assert_eq!(parse_requests("etcd_server_has_leader 1\n"), None);
+    }
+
+    #[test]
+    fn as_etcd_writes_them() {
+        let text = "# HELP etcd_server_has_leader Whether or not a leader exists.\n\
+            # TYPE etcd_server_has_leader gauge\netcd_server_has_leader 1\n\
+            etcd_server_leader_changes_seen_total 3\netcd_server_proposals_pending 12\n";
+        let expected = Gauges {
+            has_leader: true,
+            leaders: 3,
+            pending: 12,
+        };
+        assert_eq!(parse(text), Some(expected));
+        assert_eq!(parse("etcd_server_has_leader 1\n"), None);
+        assert_eq!(parse("<html>"), None);
+    }
+}

@@ -1,0 +1,87 @@
+//! Fuzzes Kubernetes objects that others write: static pod manifests, Nodes and Pods.
+
+use crate::fuzz;
+use crate::kube::objects::{self, nodes, pods};
+use crate::kubeadm::etcd_manifest::{self, SAMPLE, Start};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+fn node() -> Value {
+    json!({
+        "metadata": {"resourceVersion": "7", "annotations": {"a": "b"}},
+        "spec": {"taints": [{"key": "tier", "effect": "NoSchedule"}, nodes::out_of_service()]},
+        "status": {"conditions": [{"type": "Ready", "status": "False"}]},
+    })
+}
+
+fn pods() -> Value {
+    json!({"items": [{
+        "metadata": {"name": "db-0", "namespace": "shop", "uid": "u", "annotations": {"a": "b"}},
+        "spec": {"tolerations": [{"key": "tier", "operator": "Exists", "tolerationSeconds": 300}]},
+        "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
+    }]})
+}
+
+/// Still JSON, with something else at one place.
+fn bent(original: Value) -> impl Strategy<Value = Value> {
+    let way = prop::collection::vec(any::<prop::sample::Index>(), 0..7);
+    let other = prop::sample::select(vec![
+        json!(null),
+        json!(-1),
+        json!(""),
+        json!([[]]),
+        json!({}),
+    ]);
+    (way, other).prop_map(move |(way, other)| {
+        let mut value = original.clone();
+        replace(&mut value, &way, other);
+        value
+    })
+}
+
+fn replace(value: &mut Value, way: &[prop::sample::Index], other: Value) {
+    let mut parts: Vec<&mut Value> = match value {
+        Value::Array(items) => items.iter_mut().collect(),
+        Value::Object(fields) => fields.values_mut().collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
+    };
+    match way.split_first().filter(|_| !parts.is_empty()) {
+        Some((next, rest)) => replace(parts.swap_remove(next.index(parts.len())), rest, other),
+        None => *value = other,
+    }
+}
+
+proptest! {
+    #![proptest_config(fuzz::config())]
+
+    #[test]
+    fn fuzz_the_manifest_of_etcd(text in prop_oneof![
+        fuzz::damaged_text(&[SAMPLE]),
+        bent(serde_saphyr::from_str(SAMPLE).expect("YAML")).prop_map(|it| it.to_string()),
+    ]) {
+        if let Ok(forced) = etcd_manifest::starting(&text, Start::Forced) {
+            prop_assert!(etcd_manifest::is_forced(&forced));
+            prop_assert_eq!(etcd_manifest::own_member(&forced), etcd_manifest::own_member(&text));
+        }
+        let volume = json!({"name": "more"});
+        if let Ok(Some(with)) = etcd_manifest::with_volume(&text, &volume, &volume) {
+            prop_assert_eq!(etcd_manifest::with_volume(&with, &volume, &volume), Ok(None));
+        }
+    }
+
+    #[test]
+    fn fuzz_nodes(node in bent(node())) {
+        prop_assert!(!objects::is_ready(&node));
+        prop_assert!(nodes::is_tainted(nodes::taint(&node).as_ref().unwrap_or(&node)));
+        prop_assert!(nodes::untaint(&node).is_none_or(|patch| !nodes::is_tainted(&patch)));
+    }
+
+    /// Never more than the very pod that was read.
+    #[test]
+    fn fuzz_pods(list in bent(pods())) {
+        for pod in pods::to_free(&list, &nodes::out_of_service()) {
+            prop_assert_eq!(&pods::deletion(pod)["preconditions"]["uid"], &pod["metadata"]["uid"]);
+            prop_assert!(pods::failed(pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Carries the health of HAProxy's servers over a reload. Without it, a new process marks a server down at the first failed check. A
+//! machine that is busy for half a second, as during the reload, fails the first check of every server, which would cut all client
+//! connections. With the saved state it takes several failures in a row, as usual.
+
+use super::{CONFIG_FILE as CONFIGURATION, STATE_FILE, socket};
+use crate::host::files;
+use crate::paths::Paths;
+use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Problem};
+use std::collections::HashMap;
+
+/// The format's version alone: nothing is known.
+const NOTHING: &str = "1\n";
+
+/// Ahead of a reload. Best effort: without it a server is down at its first failed check.
+pub async fn keep(paths: &Paths, order: &ConfigureLoadBalancer) {
+    let kept = match socket::ask(paths, "show servers state").await {
+        Ok(known) => files::write_atomic(
+            &paths.at(STATE_FILE),
+            carried(&known, order).as_bytes(),
+            0o644,
+        ),
+        Err(problem) => Err(problem),
+    };
+    if let Err(problem) = kept {
+        tracing::warn!(%problem, "{CONFIGURATION} takes over without the servers' health");
+    }
+}
+
+/// After it: what was true then must not count at a later start.
+pub fn forget(paths: &Paths) -> Result<(), Problem> {
+    files::write_atomic(&paths.at(STATE_FILE), NOTHING.as_bytes(), 0o644)
+}
+
+/// Of servers that stay as they are. HAProxy would take more than the health from this: a port in place of the configured one, and that a
+/// server is drained.
+fn carried(known: &str, order: &ConfigureLoadBalancer) -> String {
+    let mut lines = known.lines().filter(|line| !line.is_empty());
+    let (Some("1"), Some(header)) = (lines.next(), lines.next()) else {
+        return NOTHING.to_owned();
+    };
+    let columns = header.trim_start_matches("# ").split(' ');
+    let columns: HashMap<&str, usize> = columns.zip(0..).collect();
+    let stays = |line: &&str| {
+        let fields: Vec<&str> = line.split(' ').collect();
+        let get = |name| Some(*fields.get(*columns.get(name)?)?);
+        let backend = || {
+            let proxy = get("be_name")?;
+            let front = order.frontends.iter().find(|it| it.name == proxy)?;
+            let server = get("srv_name")?;
+            front.backends.iter().find(|it| it.name == server)
+        };
+        let same = |backend: &Backend| {
+            let at = [get("srv_addr"), get("srv_fqdn")];
+            at.contains(&Some(&backend.address))
+                && get("srv_port") == Some(&backend.port.to_string())
+        };
+        get("srv_admin_state") == Some("0") && backend().is_some_and(same)
+    };
+    let stays = lines.filter(stays).map(|line| format!("{line}\n"));
+    format!("{NOTHING}{header}\n{}", stays.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::Frontend;
+
+    /// As HAProxy 2.6 prints it.
+    const KNOWN: &str = "\
+1
+# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight srv_iweight srv_time_since_last_change srv_check_status srv_check_result srv_check_health srv_check_state srv_agent_state bk_f_forced_id srv_f_forced_id srv_fqdn srv_port srvrecord srv_use_ssl srv_check_port srv_check_addr srv_agent_addr srv_agent_port
+3 api 1 n1 10.0.0.1 2 0 1 1 2 15 3 3 6 0 0 0 - 6443 - 0 0 - - 0
+3 api 2 n2 10.0.0.2 0 0 1 1 2 7 2 0 6 0 0 0 - 6443 - 0 0 - - 0
+3 api 3 n3 10.0.0.3 2 8 1 1 2 15 3 3 14 0 0 0 - 6443 - 0 0 - - 0
+3 api 4 n4 10.0.0.4 2 0 1 1 2 15 3 3 6 0 0 0 - 6443 - 0 0 - - 0
+3 api 5 n5 10.0.0.5 2 0 1 1 2 15 3 3 6 0 0 0 - 6443 - 0 0 - - 0
+3 api 6 n6 10.0.0.6 2 0 1 1 2 15 3 3 6 0 0 0 - 6443 - 0 0 - - 0
+5 web 1 w1 10.0.0.9 2 0 1 1 2 15 3 3 6 0 0 0 w1.test 80 - 0 0 - - 0
+5 old 1 n1 10.0.0.1 2 0 1 1 2 15 3 3 6 0 0 0 - 6443 - 0 0 - - 0
+
+";
+
+    fn front(name: &str, backends: &[(&str, &str, u32)]) -> Frontend {
+        let backends = backends.iter().map(|(name, address, port)| Backend {
+            name: (*name).into(),
+            address: (*address).into(),
+            port: *port,
+        });
+        Frontend {
+            name: name.into(),
+            backends: backends.collect(),
+            ..Frontend::default()
+        }
+    }
+
+    #[test]
+    fn health_is_carried_and_nothing_else() {
+        let api = front(
+            "api",
+            &[
+                ("n1", "10.0.0.1", 6443),
+                ("n2", "10.0.0.2", 6443),
+                // Was drained, has another port, has another address; n6 goes.
+                ("n3", "10.0.0.3", 6443),
+                ("n4", "10.0.0.4", 6444),
+                ("n5", "10.0.0.55", 6443),
+            ],
+        );
+        let order = ConfigureLoadBalancer {
+            frontends: vec![api, front("web", &[("w1", "w1.test", 80)])],
+            ..ConfigureLoadBalancer::default()
+        };
+        let carried = carried(KNOWN, &order);
+        let expected: Vec<&str> = KNOWN.lines().take(4).chain(KNOWN.lines().nth(8)).collect();
+        assert_eq!(carried.lines().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn another_format_says_nothing() {
+        let order = ConfigureLoadBalancer::default();
+        for known in ["", "Unknown command.\n", "2\n# be_id\n", "1\n"] {
+            assert_eq!(carried(known, &order), NOTHING, "{known:?}");
+        }
+    }
+}

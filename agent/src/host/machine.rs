@@ -1,0 +1,23 @@
+//! Reads the names and IDs by which the kernel and systemd identify this machine.
+
+use crate::paths::Paths;
+use std::fs;
+
+pub fn hostname(paths: &Paths) -> String {
+    read_trimmed(paths, "/proc/sys/kernel/hostname")
+}
+
+pub fn machine_id(paths: &Paths) -> String {
+    read_trimmed(paths, "/etc/machine-id")
+}
+
+pub fn boot_id(paths: &Paths) -> String {
+    read_trimmed(paths, "/proc/sys/kernel/random/boot_id")
+}
+
+/// Unreadable is unknown, which is empty.
+pub fn read_trimmed(paths: &Paths, path: &str) -> String {
+    fs::read_to_string(paths.at(path))
+        .map(|text| text.trim().to_owned())
+        .unwrap_or_default()
+}

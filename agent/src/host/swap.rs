@@ -1,0 +1,244 @@
+//! Turns swap off, now and after a reboot, because the kubelet refuses to start with it.
+
+use super::tool::Tool;
+use super::{backups, files, service};
+use crate::context::Context;
+use crate::paths::Paths;
+use quorate_proto::v1::Problem;
+use std::time::Duration;
+
+const FSTAB: &str = "/etc/fstab";
+/// systemd applies it to every swap unit: the administrator's own, and those generated for zram, GPT partitions and fstab.
+const UNITS_DROPIN: &str = "/etc/systemd/system/swap.d/quorate.conf";
+const UNITS_DROPIN_TEXT: &str = "\
+# Written by quorate. Swap units are skipped while this file exists, because the kubelet does not start with swap.
+[Unit]
+ConditionPathExists=!/etc/systemd/system/swap.d/quorate.conf
+";
+const MARK: &str = "# no swap beside the kubelet (quorate): ";
+/// There where systemd runs.
+const BOOTED: &str = "/run/systemd/system";
+/// Made by a service of its own, and in no partition table.
+const ZRAM: &str = "/dev/zram";
+/// What is swapped out comes back into memory first, from a disk that may be slow.
+const SWAPOFF: Duration = Duration::from_secs(300);
+
+pub async fn off(context: &Context) -> Result<(), Problem> {
+    let active = active(&context.paths)?;
+    let listed = out_of_fstab(context, &active)?;
+    let wrote = files::write_config(context, UNITS_DROPIN, UNITS_DROPIN_TEXT)?;
+    // Also when nothing changed: an earlier run may have been killed after it wrote.
+    let stale = wrote || listed || !active.is_empty();
+    if stale && context.paths.at(BOOTED).exists() {
+        // By its units of before, systemd would turn swap on again together with the next service that starts.
+        service::daemon_reload().await?;
+    }
+    if active.is_empty() {
+        return Ok(());
+    }
+    context.say(format!("swap off: {}", active.join(", ")));
+    Tool::new("swapoff")
+        .arg("-a")
+        .timeout(SWAPOFF)
+        .ok()
+        .await
+        .map_err(|problem| still_on(problem, &active))?;
+    // A unit or program other than fstab's may hold some of it.
+    let left = self::active(&context.paths)?;
+    if left.is_empty() {
+        return Ok(());
+    }
+    let what = format!("swap is still on: {}", left.join(", "));
+    Err(still_on(Problem::new("swap-on", what), &left))
+}
+
+/// Whether swap is off and no unit will turn it on.
+pub fn stays_off(paths: &Paths) -> bool {
+    paths.at(UNITS_DROPIN).exists() && active(paths).is_ok_and(|devices| devices.is_empty())
+}
+
+/// Lets swap units start again, for a kubelet that tolerates swap.
+pub fn allow(context: &Context) -> Result<(), Problem> {
+    let file = context.paths.at(UNITS_DROPIN);
+    // The condition is evaluated when a unit starts, so systemd needs no reload.
+    files::remove(&file)
+}
+
+fn still_on(problem: Problem, devices: &[String]) -> Problem {
+    Problem { code: "swap-on".into(), ..problem }
+        .at(devices.join(", "))
+        .because("too little memory is free to take back what is swapped out, or another service turns swap on")
+        .next("turn it off on the node, or set failSwapOn: false in a KubeletConfiguration of the cluster file")
+}
+
+/// Devices and files that the kernel swaps to now.
+pub fn active(paths: &Paths) -> Result<Vec<String>, Problem> {
+    let text = files::read_optional(&paths.at("/proc/swaps"))?.unwrap_or_default();
+    Ok(devices(&String::from_utf8_lossy(&text)))
+}
+
+fn devices(swaps: &str) -> Vec<String> {
+    swaps
+        .lines()
+        .skip(1)
+        .filter_map(|line| line.split_whitespace().next())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns whether the table lists swap, which systemd may still know as it was.
+fn out_of_fstab(context: &Context, active: &[String]) -> Result<bool, Problem> {
+    let file = context.paths.at(FSTAB);
+    let bytes = files::read_optional(&file)?.unwrap_or_default();
+    // One character for each byte, so that the other lines survive in any encoding.
+    let before: String = bytes.iter().copied().map(char::from).collect();
+    let Some(after) = without_swap(&before, active) else {
+        return Ok(before.lines().any(|line| swap_of(line).is_some()));
+    };
+    let after: Vec<u8> = after.chars().flat_map(u8::try_from).collect();
+    match file.canonicalize() {
+        Ok(file) => {
+            backups::keep(context, &file)?;
+            files::write_like(&file, &file, &after)?;
+        }
+        Err(_) => files::write_atomic(&file, &after, 0o644)?,
+    }
+    context.say(format!("{FSTAB}: swap is no longer turned on at boot"));
+    Ok(true)
+}
+
+/// The table with swap that nothing turns on by itself; nothing if it is so already. A line for swap has to stay: without any, systemd uses
+/// the swap partitions that it finds in a GPT.
+fn without_swap(fstab: &str, active: &[String]) -> Option<String> {
+    let mut after = Vec::new();
+    let mut named = false;
+    for line in fstab.lines() {
+        let swap = swap_of(line);
+        named |= swap.is_some();
+        match swap.filter(|(_, options)| !options.split(',').any(|it| it == "noauto")) {
+            Some((device, options)) => {
+                after.extend([format!("{MARK}{line}"), waiting(device, options)]);
+            }
+            None => after.push(line.to_owned()),
+        }
+    }
+    if !named {
+        let found = active.iter().filter(|device| !device.starts_with(ZRAM));
+        after.extend(found.map(|device| waiting(device, "defaults")));
+    }
+    let changed = !fstab.lines().eq(after.iter().map(String::as_str));
+    changed.then(|| after.join("\n") + "\n")
+}
+
+/// Device and options, if the line is one for swap.
+fn swap_of(line: &str) -> Option<(&str, &str)> {
+    let mut fields = line.split_ascii_whitespace();
+    let device = fields.next().filter(|first| !first.starts_with('#'))?;
+    let kind = fields.nth(1)?;
+    (kind == "swap").then(|| (device, fields.next().unwrap_or("defaults")))
+}
+
+/// A line for swap that is turned on by hand only.
+fn waiting(device: &str, options: &str) -> String {
+    format!("{device} none swap {options},noauto 0 0")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::context::{Folder, context_under};
+
+    #[test]
+    fn swap_stays_in_the_table_and_is_not_turned_on() {
+        type Row<'a> = (&'a str, &'a [&'a str], Option<String>);
+        let root = "UUID=1 / ext4 defaults 0 1\n";
+        let by_hand = "#/dev/sda2 none swap sw 0 0\n";
+        let table: [Row; 8] = [
+            ("", &[], None),
+            (root, &[], None),
+            (by_hand, &[], None),
+            ("/dev/sda1 /swap ext4 defaults 0 0\n", &[], None),
+            ("UUID=2 none swap sw,noauto 0 0\n", &["/dev/sda2"], None),
+            (root, &["/dev/zram0"], None),
+            (
+                "UUID=1 / ext4 defaults 0 1\nUUID=2\tnone\tswap\tsw\t0\t0",
+                &["/dev/sda2"],
+                Some(format!(
+                    "{root}{MARK}UUID=2\tnone\tswap\tsw\t0\t0\nUUID=2 none swap sw,noauto 0 0\n"
+                )),
+            ),
+            // Somebody has taken it out, and systemd found the partition by itself.
+            (
+                by_hand,
+                &["/dev/sda2"],
+                Some(format!(
+                    "{by_hand}/dev/sda2 none swap defaults,noauto 0 0\n"
+                )),
+            ),
+        ];
+        for (before, active, after) in table {
+            let active: Vec<String> = active.iter().map(|it| (*it).to_owned()).collect();
+            assert_eq!(without_swap(before, &active), after, "{before:?}");
+            let again = after.and_then(|after| without_swap(&after, &active));
+            assert_eq!(again, None, "{before:?}");
+        }
+    }
+
+    #[test]
+    fn reads_what_the_kernel_swaps_to() {
+        let header = "Filename\t\tType\t\tSize\tUsed\tPriority\n";
+        assert_eq!(devices(header), Vec::<String>::new());
+        let on = format!("{header}/dev/sda2  partition\t1\t0\t-2\n/swapfile file 1 0 -3\n");
+        assert_eq!(devices(&on), ["/dev/sda2", "/swapfile"]);
+    }
+
+    #[tokio::test]
+    async fn the_first_table_is_kept_and_the_second_run_changes_nothing() {
+        let root = tempfile::tempdir().expect("folder");
+        let etc = root.path().join("etc");
+        std::fs::create_dir(&etc).expect("etc");
+        let table = "/dev/sda2 none swap sw 0 0\n";
+        std::fs::write(etc.join("fstab"), table).expect("write");
+        let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        off(&context).await.expect("first");
+        let first = said.lines();
+        off(&context).await.expect("second");
+        assert_eq!(said.lines(), first);
+        let backup = std::fs::read_to_string(etc.join("fstab.quorate-backup"));
+        assert_eq!(backup.expect("backup"), table);
+    }
+
+    #[tokio::test]
+    async fn a_linked_table_in_another_encoding_keeps_its_link_bytes_and_mode() {
+        use std::os::unix::fs::{PermissionsExt, symlink};
+        let root = tempfile::tempdir().expect("folder");
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (link, real) = (context.paths.at(FSTAB), context.paths.at("/etc/real"));
+        let share = b"//nas/m\xfcll /mnt cifs password=x 0 0\n";
+        let table = [&share[..], b"/swap.img none swap sw 0 0\n"].concat();
+        files::write_atomic(&real, &table, 0o600).expect("written");
+        symlink("real", &link).expect("linked");
+        off(&context).await.expect("off");
+        let after = files::read(&real).expect("there");
+        assert!(link.is_symlink() && after.starts_with(share));
+        assert!(after.ends_with(b"sw,noauto 0 0\n"));
+        for file in [
+            &real,
+            &backups::Series::Permanent.list(&real).expect("listed")[0].1,
+        ] {
+            let mode = file.metadata().expect("there").permissions().mode();
+            assert_eq!(mode & 0o777, 0o600);
+        }
+    }
+
+    #[tokio::test]
+    async fn swap_units_are_skipped_until_swap_is_allowed() {
+        let root = tempfile::tempdir().expect("folder");
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        off(&context).await.expect("off");
+        let text = files::read_text(&context.paths.at(UNITS_DROPIN)).expect("there");
+        assert!(text.contains(&format!("ConditionPathExists=!{UNITS_DROPIN}\n")));
+        allow(&context).expect("allowed");
+        assert!(!context.paths.at(UNITS_DROPIN).exists());
+    }
+}

@@ -1,0 +1,19 @@
+//! Calls the health endpoint of the local kubelet.
+
+use crate::net::http::plain_get;
+use quorate_proto::v1::Problem;
+use std::time::Duration;
+
+pub const KUBELET_HEALTH_PORT: u16 = 10248;
+
+/// One question to the kubelet on this host.
+pub async fn kubelet_health(within: Duration) -> Result<(), Problem> {
+    let answer = plain_get("127.0.0.1", KUBELET_HEALTH_PORT, "/healthz", within).await?;
+    match answer.success() {
+        true => Ok(()),
+        false => Err(Problem::new(
+            "kubelet-unhealthy",
+            format!("the kubelet's /healthz answers {}", answer.status),
+        )),
+    }
+}

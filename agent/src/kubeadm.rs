@@ -1,0 +1,21 @@
+//! Manages the parts of a kubeadm node: its configuration, certificates, kubelet and static pods. The orders that combine them are in
+//! [`crate::orders::kubeadm`].
+
+pub mod bootstrap_token;
+pub mod command;
+pub mod config;
+pub mod control_plane_role;
+pub mod crash_loop;
+pub mod documents;
+pub mod etcd_data_guard;
+pub mod etcd_manifest;
+pub mod etcd_probe;
+pub mod kubelet;
+pub mod layout;
+pub mod ownership;
+pub mod pending_restarts;
+pub mod pki;
+pub mod root_kubeconfig;
+pub mod static_pod;
+pub mod user_settings;
+pub mod wait;

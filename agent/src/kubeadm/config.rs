@@ -1,0 +1,180 @@
+//! Builds kubeadm's configuration for one node from the cluster's settings, the node's, and the user's documents.
+
+use super::control_plane_role;
+use super::documents::{self, Kind, merge};
+use quorate_proto::kubeadm::{guard, ours};
+use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig, Problem};
+use serde_json::{Value, json};
+
+/// The documents of one node, ready for kubeadm.
+#[derive(Clone, Debug)]
+pub struct Config {
+    init: Value,
+    cluster: Value,
+    join: Value,
+    kubelet: Value,
+    kube_proxy: Value,
+    user_tokens: bool,
+    user_algorithm: bool,
+    /// The node has the role worker, alone or beside control-plane.
+    worker: bool,
+}
+
+impl Config {
+    pub fn build(cluster: &ClusterConfig, node: &NodeConfig) -> Result<Self, Problem> {
+        if cluster.version.is_empty() {
+            return Err(documents::refused("the cluster has no Kubernetes version"));
+        }
+        let ours = |kind| ours::document(kind, cluster, node);
+        let mut config = Config {
+            init: ours(Kind::Init),
+            cluster: ours(Kind::Cluster),
+            join: ours(Kind::Join),
+            kubelet: ours(Kind::Kubelet),
+            kube_proxy: ours(Kind::KubeProxy),
+            user_tokens: false,
+            user_algorithm: false,
+            worker: node.worker,
+        };
+        for (kind, user) in documents::parse(&cluster.kubeadm_documents)? {
+            if let Some(problem) = guard::check(kind, &ours(kind), &user).into_iter().next() {
+                return Err(problem);
+            }
+            config.user_algorithm |= user["encryptionAlgorithm"].is_string();
+            merge(config.document_mut(kind), &user);
+        }
+        config.user_tokens = config.init["bootstrapTokens"].is_array();
+        Ok(config)
+    }
+
+    fn document_mut(&mut self, kind: Kind) -> &mut Value {
+        match kind {
+            Kind::Init => &mut self.init,
+            Kind::Cluster => &mut self.cluster,
+            Kind::Join => &mut self.join,
+            Kind::Kubelet => &mut self.kubelet,
+            Kind::KubeProxy => &mut self.kube_proxy,
+        }
+    }
+
+    /// For `kubeadm init` and its phases.
+    pub fn for_init(&self) -> String {
+        documents::render([&self.init, &self.cluster, &self.kubelet, &self.kube_proxy])
+    }
+
+    /// The same, with patches of ours for the pods that kubeadm writes. It takes one folder: the user's, if there is one.
+    pub fn with_patches(&self, folder: &str) -> Self {
+        let mut config = self.clone();
+        if config.init["patches"].is_null() {
+            config.init["patches"] = json!({"directory": folder});
+        }
+        config
+    }
+
+    /// For `kubeadm init phase certs`, into another folder than the final one.
+    pub fn for_certificates(&self, folder: &str) -> String {
+        let mut cluster = self.cluster.clone();
+        cluster["certificatesDir"] = json!(folder);
+        documents::render([&self.init, &cluster, &self.kubelet, &self.kube_proxy])
+    }
+
+    /// For `kubeadm init phase certs sa`. The key that signs service account tokens is RSA, as with kubeadm alone, unless the user chose
+    /// an algorithm: some OIDC verifiers accept only RS256.
+    pub fn for_service_account_key(&self, folder: &str) -> String {
+        let mut config = self.clone();
+        if !self.user_algorithm {
+            config.cluster["encryptionAlgorithm"] = json!("RSA-2048");
+        }
+        config.for_certificates(folder)
+    }
+
+    /// For the etcd manifest of a node that joins the given members.
+    pub fn for_existing_etcd(&self, members: &[MemberAddress]) -> String {
+        let list: Vec<String> = members
+            .iter()
+            .map(|member| format!("{}={}", member.name, member.peer_url))
+            .collect();
+        let arguments = json!({"etcd": {"local": {"extraArgs": [
+            {"name": "initial-cluster", "value": list.join(",")},
+            {"name": "initial-cluster-state", "value": "existing"},
+        ]}}});
+        let mut cluster = self.cluster.clone();
+        merge(&mut cluster, &arguments);
+        documents::render([&self.init, &cluster, &self.kubelet, &self.kube_proxy])
+    }
+
+    /// For the phases that talk to the API. kubeadm makes a token of 24 hours unless it is given one:
+    /// here one whose group may do nothing, and which is over in a moment.
+    pub fn for_cluster_objects(&self, throwaway_token: &str) -> String {
+        let mut init = self.init.clone();
+        if !self.user_tokens {
+            init["bootstrapTokens"] = json!([{
+                "token": throwaway_token,
+                "ttl": "1m0s",
+                "usages": ["authentication"],
+                "groups": ["system:bootstrappers:unused"],
+                "description": "unused",
+            }]);
+        }
+        documents::render([&init, &self.cluster, &self.kubelet, &self.kube_proxy])
+    }
+
+    /// Whether the user asked for bootstrap tokens of his own, which are then left alone.
+    pub fn has_user_tokens(&self) -> bool {
+        self.user_tokens
+    }
+
+    /// For `kubeadm join` of a worker.
+    pub fn for_join(&self, token: &str, ca_hashes: &[String]) -> String {
+        let mut join = self.join.clone();
+        join["discovery"]["bootstrapToken"]["token"] = json!(token);
+        join["discovery"]["bootstrapToken"]["caCertHashes"] = json!(ca_hashes);
+        documents::render([&join])
+    }
+
+    pub fn etcd_data(&self) -> &str {
+        self.cluster["etcd"]["local"]["dataDir"]
+            .as_str()
+            .filter(|folder| !folder.is_empty())
+            .unwrap_or(super::layout::ETCD_DATA)
+    }
+
+    /// Of a member that was made when the user's documents said something else.
+    pub fn with_etcd_data(mut self, folder: &str) -> Self {
+        self.cluster["etcd"]["local"]["dataDir"] = json!(folder);
+        self
+    }
+
+    /// Whether the user has the control plane's pods run as others than root.
+    pub fn is_rootless(&self) -> bool {
+        self.cluster["featureGates"]["RootlessControlPlane"] == true
+    }
+
+    pub fn version(&self) -> &str {
+        self.cluster["kubernetesVersion"]
+            .as_str()
+            .unwrap_or_default()
+    }
+
+    /// The loopback address that etcd answers on: of the family of the node's own address.
+    pub fn loopback(&self) -> &'static str {
+        let address = self.init["localAPIEndpoint"]["advertiseAddress"].as_str();
+        if address.is_some_and(|it| it.contains(':')) {
+            "::1"
+        } else {
+            "127.0.0.1"
+        }
+    }
+
+    /// The taints that a control plane gets: the user's, or else kubeadm's default. One that is also a worker never gets the default.
+    pub fn member_taints(&self) -> Vec<Value> {
+        let default = control_plane_role::default_taint();
+        let given = self.init["nodeRegistration"]["taints"].as_array().cloned();
+        let mut taints = given.unwrap_or_else(|| vec![default.clone()]);
+        taints.retain(|taint| !(self.worker && control_plane_role::same_taint(taint, &default)));
+        taints
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,150 @@
+//! Keeps an etcd member from starting after it has lost its data. With kubeadm's manifest, the bootstrap node would form a new, empty
+//! cluster with the old IDs and CAs, and any other member would return without the writes that it has acknowledged.
+//!
+//! The etcd pod therefore mounts one more volume: a directory inside the data directory that is created only once. The kubelet does not
+//! start the pod without it, whether the disk was replaced or is not mounted yet. `kubeadm upgrade` removes the volume. `quorate check`
+//! reports that, and an administrator restores it, because doing so restarts etcd.
+
+use super::config::Config;
+use super::etcd_manifest;
+use super::layout::Layout;
+use crate::context::Context;
+use crate::host::files;
+use crate::paths::Paths;
+use quorate_proto::v1::Problem;
+use serde_json::{Value, json};
+use std::path::Path;
+
+/// Where etcd has all that it has; it makes itself at home in an empty one.
+const MEMBER: &str = "member";
+const VOLUME: &str = "etcd-member";
+/// In the container, beside what etcd uses.
+const MOUNTED_AT: &str = "/var/lib/quorate/etcd-member";
+/// Named as kubeadm wants it: the pod, and the kind of patch.
+const PATCH: &str = "etcd+strategic.json";
+
+/// Makes the folder. With the configuration that is returned kubeadm writes a manifest that needs it.
+pub fn keep(context: &Context, config: &Config) -> Result<Config, Problem> {
+    // Whoever etcd runs as then could not write to it.
+    if config.is_rootless() {
+        return Ok(config.clone());
+    }
+    let data = context.paths.at(config.etcd_data());
+    files::make_folder(&data, 0o700)?;
+    files::make_folder(&data.join(MEMBER), 0o700)?;
+    let patches = context.paths.runtime().join("kubeadm/patches");
+    let text = patch(config.etcd_data()).to_string();
+    files::write_atomic(&patches.join(PATCH), text.as_bytes(), 0o600)?;
+    Ok(config.with_patches(&patches.display().to_string()))
+}
+
+/// Whether the pod of this manifest does not start without the data.
+pub fn is_kept(manifest: &str) -> bool {
+    matches!(kept(manifest), Ok(None))
+}
+
+/// Returns whether it was missing.
+pub fn put_back(paths: &Paths) -> Result<bool, Problem> {
+    let file = Layout::of(paths).etcd_manifest();
+    let Some(text) = kept(&files::read_text(&file)?)? else {
+        return Ok(false);
+    };
+    files::write_like(&file, &file, text.as_bytes())?;
+    Ok(true)
+}
+
+/// The manifest with the volume; `None`: it has it.
+fn kept(manifest: &str) -> Result<Option<String>, Problem> {
+    let patch = patch(&etcd_manifest::data(manifest)?);
+    let spec = &patch["spec"];
+    let mount = &spec["containers"][0]["volumeMounts"][0];
+    etcd_manifest::with_volume(manifest, &spec["volumes"][0], mount)
+}
+
+fn patch(data: &str) -> Value {
+    let folder = Path::new(data).join(MEMBER).display().to_string();
+    json!({"spec": {
+        "containers": [{
+            "name": "etcd",
+            "volumeMounts": [{"name": VOLUME, "mountPath": MOUNTED_AT, "readOnly": true}],
+        }],
+        "volumes": [{"name": VOLUME, "hostPath": {"path": folder, "type": "Directory"}}],
+    }})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::context::{Folder, context_under};
+    use quorate_proto::v1::{ClusterConfig, NodeConfig};
+
+    const USERS: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
+
+    fn config(document: &str) -> Config {
+        let cluster = ClusterConfig {
+            version: "v1.33.13".into(),
+            kubeadm_documents: vec![format!("{USERS}{document}\n")],
+            ..ClusterConfig::default()
+        };
+        Config::build(&cluster, &NodeConfig::default()).unwrap()
+    }
+
+    #[test]
+    fn what_an_upgrade_has_left_out_is_put_back_once() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        let file = Layout::of(&paths).etcd_manifest();
+        assert!(put_back(&paths).is_err(), "no control plane");
+        files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
+        assert!(!is_kept(etcd_manifest::SAMPLE));
+        assert!(put_back(&paths).unwrap());
+        let text = files::read_text(&file).unwrap();
+        assert!(is_kept(&text));
+        assert!(!put_back(&paths).unwrap(), "once");
+        let read = |text: &str| -> Value { serde_saphyr::from_str(text).unwrap() };
+        let mut expected = read(etcd_manifest::SAMPLE);
+        let patch = patch("/var/lib/etcd");
+        expected["spec"]["volumes"] = patch["spec"]["volumes"].clone();
+        expected["spec"]["containers"][0]["volumeMounts"] =
+            patch["spec"]["containers"][0]["volumeMounts"].clone();
+        assert_eq!(read(&text), expected);
+    }
+
+    /// What kubeadm is told, and whether etcd has a place below the root.
+    fn kept(document: &str) -> (Value, bool) {
+        let root = tempfile::tempdir().unwrap();
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let config = keep(&context, &config(document)).unwrap();
+        let documents: Vec<Value> = serde_saphyr::from_multiple(&config.for_init()).unwrap();
+        let folder = documents[0]["patches"]["directory"].clone();
+        let patch = folder
+            .as_str()
+            .and_then(|folder| std::fs::read(Path::new(folder).join(PATCH)).ok());
+        let told = match patch {
+            Some(bytes) => serde_json::from_slice(&bytes).unwrap(),
+            None => folder,
+        };
+        (told, root.path().join("srv/etcd/member").is_dir())
+    }
+
+    #[test]
+    fn the_pod_needs_the_folder_that_is_made_here() {
+        let (patch, there) = kept("ClusterConfiguration\netcd: {local: {dataDir: /srv/etcd}}");
+        let spec = &patch["spec"];
+        let volume = &spec["volumes"][0];
+        let folder = json!({"path": "/srv/etcd/member", "type": "Directory"});
+        assert_eq!((&volume["hostPath"], there), (&folder, true));
+        let container = &spec["containers"][0];
+        assert_eq!(container["name"], "etcd");
+        assert_eq!(container["volumeMounts"][0]["name"], volume["name"]);
+    }
+
+    #[test]
+    fn what_the_user_patches_or_runs_otherwise_stays_so() {
+        let rootless = "ClusterConfiguration\netcd: {local: {dataDir: /srv/etcd}}\n\
+                        featureGates: {RootlessControlPlane: true}";
+        assert_eq!(kept(rootless), (Value::Null, false));
+        let patches = "InitConfiguration\npatches: {directory: /srv/patches}";
+        assert_eq!(kept(patches), (json!("/srv/patches"), false));
+    }
+}

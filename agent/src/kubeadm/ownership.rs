@@ -1,0 +1,182 @@
+//! Ensures that a node belongs to at most one cluster. Files of another cluster are never adopted or overwritten.
+
+use super::layout::{BOOTSTRAP_KUBELET, KUBECONFIGS, KUBELET_SETTINGS, Layout, SUPER_ADMIN};
+use super::pki;
+use super::user_settings::Documents;
+use crate::context::Context;
+use crate::host::files;
+use crate::state::markers;
+use quorate_proto::v1::Problem;
+use std::path::{Path, PathBuf};
+
+/// Accompanies all advice to run `kubeadm reset`.
+pub const RESET_WARNING: &str = "`kubeadm reset` also deletes your own files in /etc/kubernetes/pki, /etc/kubernetes/manifests and /var/lib/kubelet, so copy them first";
+
+/// Marks this node as the order's cluster's, before anything is written for it.
+pub fn claim(context: &Context) -> Result<(), Problem> {
+    let wanted = context.cluster()?.id.clone();
+    let marks = markers::load(&context.paths)?;
+    decide(&marks.cluster_id, &wanted, &leftovers(context)?)?;
+    if marks.cluster_id != wanted {
+        displace(context, context.node()?.member)?;
+        markers::update(&context.paths, |marks| marks.cluster_id = wanted)?;
+    }
+    Ok(())
+}
+
+/// For orders that only go on with what an earlier one began.
+pub fn require(context: &Context) -> Result<(), Problem> {
+    let wanted = &context.cluster()?.id;
+    let marks = markers::load(&context.paths)?;
+    if marks.cluster_id == *wanted {
+        return Ok(());
+    }
+    Err(Problem::new(
+        "not-prepared",
+        "this node has not been prepared for the cluster",
+    )
+    .because("an earlier step is missing, or the node was reset meanwhile"))
+}
+
+/// Whether a file is at least as new as the node's copy of the cluster CA. An older one cannot have been created for this cluster.
+pub fn written_since_join(context: &Context, file: &Path) -> bool {
+    let modified = |file: &Path| file.symlink_metadata().ok()?.modified().ok();
+    let joined = modified(&Layout::of(&context.paths).pki().join("ca.crt"));
+    joined.is_some() && modified(file) >= joined
+}
+
+fn decide(present: &str, wanted: &str, leftovers: &[String]) -> Result<(), Problem> {
+    let occupied = |what: String| {
+        Problem::new("node-occupied", what).next(format!(
+            "remove the node from its cluster, or run `kubeadm reset` on it; {RESET_WARNING}"
+        ))
+    };
+    match (present.is_empty(), leftovers.is_empty()) {
+        (false, _) if present == wanted => Ok(()),
+        (false, _) => Err(occupied(format!("this node belongs to cluster {present}"))),
+        (true, true) => Ok(()),
+        (true, false) => Err(occupied(
+            "this node holds files of a cluster that was not made here".to_owned(),
+        )
+        .at(leftovers.join(", "))),
+    }
+}
+
+/// What tells that a node is, or was, part of a Kubernetes cluster.
+fn leftovers(context: &Context) -> Result<Vec<String>, Problem> {
+    let layout = Layout::of(&context.paths);
+    let mut places = vec![
+        layout.pki().join("ca.crt"),
+        layout.kubernetes("kubelet.conf"),
+        layout.kubernetes(BOOTSTRAP_KUBELET),
+        layout.etcd_manifest(),
+    ];
+    if context.node()?.member {
+        let documents = Documents::of(context.cluster()?)?;
+        places.push(context.paths.at(documents.etcd_data()).join("member"));
+    }
+    let found = places.into_iter().filter(|path| path.exists());
+    Ok(found.map(|path| path.display().to_string()).collect())
+}
+
+/// Renames existing files that have the name of one of kubeadm's, such as another cluster's admin.conf.
+fn displace(context: &Context, control_plane: bool) -> Result<(), Problem> {
+    for file in written_by_kubeadm(context, control_plane) {
+        if file.symlink_metadata().is_err() {
+            continue;
+        }
+        let kept = displaced(&file);
+        if kept.symlink_metadata().is_ok() {
+            let what = format!("{} and {} both exist", file.display(), kept.display());
+            return Err(Problem::new("node-occupied", what)
+                .because("kubeadm writes the first, and quorate would keep it as the second")
+                .next("move one of them away, then apply again"));
+        }
+        files::rename(&file, &kept)?;
+        context.say(format!(
+            "moved {} to {} until this node is reset",
+            file.display(),
+            kept.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Undoes [`displace`], once the node belongs to no cluster.
+pub fn restore_displaced(context: &Context) -> Result<(), Problem> {
+    for file in written_by_kubeadm(context, true) {
+        let kept = displaced(&file);
+        if kept.symlink_metadata().is_ok() && file.symlink_metadata().is_err() {
+            files::rename(&kept, &file)?;
+        }
+    }
+    Ok(())
+}
+
+fn written_by_kubeadm(context: &Context, control_plane: bool) -> Vec<PathBuf> {
+    let layout = Layout::of(&context.paths);
+    let mut all = Vec::from(KUBELET_SETTINGS.map(|name| layout.kubelet(name)));
+    if control_plane {
+        let kubeconfigs = KUBECONFIGS.iter().chain([&SUPER_ADMIN]);
+        all.extend(kubeconfigs.map(|name| layout.kubernetes(name)));
+        all.extend(pki::names().map(|name| layout.pki().join(name)));
+    }
+    all
+}
+
+fn displaced(file: &Path) -> PathBuf {
+    files::with_suffix(file, ".before-quorate")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_says_what_kubeadm_reset_deletes() {
+        let next = decide("b", "a", &[]).unwrap_err().next;
+        assert!(next.contains("/etc/kubernetes/pki"), "{next}");
+    }
+
+    #[test]
+    fn one_node_one_cluster() {
+        let left = vec!["/etc/kubernetes/pki/ca.crt".to_owned()];
+        for (present, leftovers, expected) in [
+            ("", &[][..], None),
+            ("a", &[], None),
+            ("a", &left[..], None),
+            ("b", &[], Some("belongs to cluster b")),
+            ("b", &left, Some("belongs to cluster b")),
+            ("", &left, Some("not made here")),
+        ] {
+            let problem = decide(present, "a", leftovers).err();
+            match expected {
+                None => assert_eq!(problem, None),
+                Some(text) => assert!(
+                    problem.unwrap().what.contains(text),
+                    "{present} {leftovers:?}"
+                ),
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_with_one_of_kubeadms_names_comes_back_after_a_reset() {
+        use crate::testing::context::{Folder, context_under};
+        let root = tempfile::tempdir().unwrap();
+        let (context, _) = context_under(crate::paths::Paths::under(root.path()), Folder::of(&[]));
+        let file = Layout::of(&context.paths).kubernetes("admin.conf");
+        files::write_atomic(&file, b"mine", 0o600).unwrap();
+        displace(&context, false).unwrap();
+        assert!(file.exists(), "kubeadm writes none on a worker");
+        for _ in 0..2 {
+            displace(&context, true).unwrap();
+            assert!(!file.exists());
+        }
+        files::write_atomic(&file, b"another", 0o600).unwrap();
+        assert_eq!(displace(&context, true).unwrap_err().code, "node-occupied");
+        files::remove(&file).unwrap();
+        restore_displaced(&context).unwrap();
+        assert_eq!(files::read(&file).unwrap(), b"mine");
+    }
+}

@@ -1,0 +1,178 @@
+//! Records which components must restart because their kubeconfig has changed, and restarts them. The record is written before the file
+//! changes, so the next order completes an interrupted restart.
+
+use super::kubelet::{UNIT, kubelet_target};
+use super::layout::{KUBELET_CONF, Layout};
+use super::static_pod::{self, Component};
+use super::wait::{self, until};
+use crate::context::Context;
+use crate::host::{files, service};
+use crate::kube::objects::nodes;
+use crate::net::http::{Call, Connection};
+use crate::paths::Paths;
+use jiff::Timestamp;
+use quorate_proto::v1::Problem;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The kubelet renews its Lease when it starts, and then every 10 s.
+const RENEWED_WITHIN: Duration = Duration::from_secs(60);
+const ANSWER: Duration = Duration::from_secs(5);
+
+/// Names of kubeconfigs.
+pub type Due = BTreeSet<String>;
+
+/// The file's name, if something reads it at its start only. A user's own copy of that name is read by people.
+pub fn reader_of(file: &Path) -> Option<String> {
+    let name = file.file_name()?.to_str()?;
+    let read = name == KUBELET_CONF || Component::ALL.iter().any(|it| it.kubeconfig() == name);
+    (read && file.parent()?.ends_with("kubernetes")).then(|| name.to_owned())
+}
+
+/// Adds what these files will call for; returns that with what was due before.
+pub fn record<'a>(
+    context: &Context,
+    files: impl Iterator<Item = &'a Path>,
+) -> Result<Due, Problem> {
+    let mut due = load(&context.paths)?;
+    let before = due.len();
+    due.extend(files.filter_map(reader_of));
+    if due.len() > before {
+        files::write_json(&place(&context.paths), &due)?;
+    }
+    Ok(due)
+}
+
+/// Starts all of it anew, waits until it runs, and forgets it.
+pub async fn settle(context: &Context, due: &Due) -> Result<(), Problem> {
+    if due.contains(KUBELET_CONF) {
+        restart_kubelet(context).await?;
+    }
+    static_pod::restart(context, &components(due)).await?;
+    files::remove(&place(&context.paths))
+}
+
+/// The same where no API server can tell that it runs: what is begun here the kubelet brings to its end by itself.
+pub async fn begin(context: &Context, due: &Due) -> Result<(), Problem> {
+    if due.contains(KUBELET_CONF) {
+        context.say("starting the kubelet anew");
+        service::restart(UNIT).await?;
+    }
+    for component in components(due) {
+        static_pod::begin(context, component)?;
+    }
+    files::remove(&place(&context.paths))
+}
+
+fn components(due: &Due) -> Vec<Component> {
+    let mut components = Component::ALL.to_vec();
+    components.retain(|it| due.contains(it.kubeconfig()));
+    components
+}
+
+/// What an order has left due that was cut short, or that waited for a start in vain; none while all is well.
+pub fn load(paths: &Paths) -> Result<Due, Problem> {
+    let Some(bytes) = files::read_optional(&place(paths))? else {
+        return Ok(Due::new());
+    };
+    // One that cannot be read is taken for everything: a restart too many does no harm.
+    Ok(serde_json::from_slice(&bytes).unwrap_or_else(|_| {
+        let components = Component::ALL.map(Component::kubeconfig);
+        let all = components.into_iter().chain([KUBELET_CONF]);
+        all.map(str::to_owned).collect()
+    }))
+}
+
+pub fn place(paths: &Paths) -> PathBuf {
+    paths.state().join("restarts-due.json")
+}
+
+/// Pods go on; the node stays Ready, as its controller waits for longer than this takes.
+pub async fn restart_kubelet(context: &Context) -> Result<(), Problem> {
+    context.say("starting the kubelet anew");
+    service::restart(UNIT).await?;
+    // The earlier process has ended: what is renewed from here on is the new one's.
+    let since = Timestamp::now();
+    wait::kubelet(context).await?;
+    renewed(context, since).await
+}
+
+/// Asked as the kubelet, with its own file, and so through the endpoint.
+async fn renewed(context: &Context, since: Timestamp) -> Result<(), Problem> {
+    let layout = Layout::of(&context.paths);
+    let path = nodes::lease_path(&context.node()?.name);
+    until(
+        context,
+        "the kubelet to reach its API server",
+        RENEWED_WITHIN,
+        async || {
+            let target = kubelet_target(&layout).ok_or_else(|| {
+                Problem::new("kubeconfig", "the kubelet's file cannot be used")
+                    .at(layout.kubernetes(KUBELET_CONF).display().to_string())
+            })?;
+            let mut connection = Connection::open(&target, ANSWER).await?;
+            let answer = connection.call(Call::get(&path), ANSWER).await?;
+            let lease: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            match answer.success() && is_newer(&lease, since) {
+                true => Ok(()),
+                false => Err(Problem::new(
+                    "lease-not-renewed",
+                    format!(
+                        "the kubelet has not renewed its Lease since; asked for it: {}",
+                        answer.status
+                    ),
+                )
+                .at(target.url())),
+            }
+        },
+    )
+    .await
+}
+
+fn is_newer(lease: &Value, since: Timestamp) -> bool {
+    let renewed = lease["spec"]["renewTime"].as_str();
+    renewed.is_some_and(|text| text.parse().is_ok_and(|time: Timestamp| time > since))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::paths::Paths;
+    use crate::testing::context::{Folder, context_under};
+    use serde_json::json;
+
+    #[test]
+    fn what_is_due_outlives_a_kill() {
+        let root = tempfile::tempdir().unwrap();
+        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        assert!(load(&context.paths).unwrap().is_empty());
+        let files = [
+            "/etc/kubernetes/kubelet.conf",
+            "/etc/kubernetes/admin.conf",
+            "/root/.kube/scheduler.conf",
+        ];
+        let due = record(&context, files.iter().map(Path::new)).unwrap();
+        assert_eq!(due.iter().collect::<Vec<_>>(), ["kubelet.conf"]);
+        let more = ["/etc/kubernetes/scheduler.conf"];
+        let due = record(&context, more.iter().map(Path::new)).unwrap();
+        assert_eq!(due.len(), 2);
+        assert_eq!(load(&context.paths).unwrap(), due);
+        files::write_atomic(&place(&context.paths), b"[", 0o600).unwrap();
+        assert_eq!(load(&context.paths).unwrap().len(), 3);
+    }
+
+    #[test]
+    fn a_lease_of_the_new_kubelet() {
+        let since: Timestamp = "2026-11-21T12:00:00Z".parse().unwrap();
+        for (time, newer) in [
+            (json!("2026-11-21T12:00:00.000001Z"), true),
+            (json!("2026-11-21T11:59:59.999999Z"), false),
+            (json!(null), false),
+        ] {
+            let lease = json!({"spec": {"renewTime": time}});
+            assert_eq!(is_newer(&lease, since), newer, "{lease}");
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The certificates and keys of a control plane. kubeadm cannot continue from half a key pair, so it creates them in a staging directory.
+//! They are then installed one by one, because the pki directory may hold the administrator's files too, or be a mount point.
+
+use super::command::phase;
+use super::config::Config;
+use super::layout::{Layout, SHARED_KEYS};
+use crate::context::Context;
+use crate::host::files;
+use quorate_pki::Authority;
+use quorate_proto::v1::Problem;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use zeroize::Zeroizing;
+
+/// What the control planes of a cluster share, by path below the pki folder.
+pub type Shared = BTreeMap<String, Zeroizing<Vec<u8>>>;
+
+/// Installed last: when it exists, all the other files do.
+const CA_KEY: &str = "ca.key";
+/// The key pairs of a single control plane.
+const LEAVES: [&str; 7] = [
+    "apiserver",
+    "apiserver-kubelet-client",
+    "apiserver-etcd-client",
+    "front-proxy-client",
+    "etcd/server",
+    "etcd/peer",
+    "etcd/healthcheck-client",
+];
+
+/// Every file that kubeadm creates, by path below the pki directory.
+pub fn names() -> impl Iterator<Item = String> {
+    let pair = |stem: &str| [format!("{stem}.key"), format!("{stem}.crt")];
+    let leaves = LEAVES.into_iter().flat_map(pair);
+    leaves.chain(SHARED_KEYS.map(str::to_owned))
+}
+
+/// The shared keys of this node, or nothing if it has no authority.
+pub fn shared(layout: &Layout<'_>) -> Result<Option<Shared>, Problem> {
+    if !layout.pki().join(CA_KEY).exists() {
+        return Ok(None);
+    }
+    let mut found = Shared::new();
+    for name in SHARED_KEYS {
+        let bytes = files::read(&layout.pki().join(name))?;
+        found.insert(name.to_owned(), Zeroizing::new(bytes));
+    }
+    Ok(Some(found))
+}
+
+/// From what travelled here: all of the shared keys and nothing else.
+pub fn received(material: &BTreeMap<String, Vec<u8>>) -> Result<Shared, Problem> {
+    let expected = SHARED_KEYS.iter().copied().collect();
+    let given: std::collections::BTreeSet<&str> = material.keys().map(String::as_str).collect();
+    if given != expected {
+        return Err(Problem::new(
+            "join-material",
+            "the order does not carry exactly the keys that control planes share",
+        )
+        .because("coordinator and agent of different versions"));
+    }
+    Ok(material
+        .iter()
+        .map(|(name, bytes)| (name.clone(), Zeroizing::new(bytes.clone())))
+        .collect())
+}
+
+/// Makes the node's certificates below the shared authorities, or with new ones, and installs them.
+pub async fn make(
+    context: &Context,
+    config: &Config,
+    shared: Option<&Shared>,
+) -> Result<(), Problem> {
+    let layout = Layout::of(&context.paths);
+    let staged = layout.staged_pki();
+    files::remove_tree(&staged)?;
+    files::make_folder(&staged.join("etcd"), 0o755)?;
+    for (name, bytes) in shared.into_iter().flatten() {
+        files::write_atomic(&staged.join(name), bytes, mode(name))?;
+    }
+    let folder = staged.display().to_string();
+    if shared.is_none() {
+        // `certs all` keeps a key that exists.
+        let text = config.for_service_account_key(&folder);
+        phase(context, &["certs", "sa"], &text).await?;
+    }
+    let text = config.for_certificates(&folder);
+    phase(context, &["certs", "all"], &text).await?;
+    install(&layout)
+}
+
+fn install(layout: &Layout<'_>) -> Result<(), Problem> {
+    let (staged, pki) = (layout.staged_pki(), layout.pki());
+    let read = |file: PathBuf| files::read_optional(&file).map(|it| it.map(Zeroizing::new));
+    files::make_folder(&pki.join("etcd"), 0o755)?;
+    // An interrupted install must not leave the keys of two clusters looking like a complete set.
+    if read(pki.join(CA_KEY))? != read(staged.join(CA_KEY))? {
+        files::remove(&pki.join(CA_KEY))?;
+    }
+    let others = names().filter(|name| name != CA_KEY);
+    for name in others.chain([CA_KEY.to_owned()]) {
+        match read(staged.join(&name))? {
+            Some(bytes) => files::write_atomic(&pki.join(&name), &bytes, mode(&name))?,
+            None => files::remove(&pki.join(&name))?,
+        }
+    }
+    files::remove_tree(&staged)
+}
+
+/// Removes kubeadm's certificates and keys, and no other file.
+pub fn remove(layout: &Layout<'_>) -> Result<(), Problem> {
+    let pki = layout.pki();
+    for name in [CA_KEY.to_owned()].into_iter().chain(names()) {
+        files::remove(&pki.join(name))?;
+    }
+    for folder in [&pki, &pki.join("etcd")] {
+        files::remove_entries(folder, |name| name.starts_with(files::TEMPORARY))?;
+    }
+    files::remove_if_empty(&pki.join("etcd"));
+    files::remove_tree(&layout.staged_pki())
+}
+
+/// As kubeadm's own: keys are for root alone.
+fn mode(name: &str) -> u32 {
+    if name.ends_with(".crt") { 0o644 } else { 0o600 }
+}
+
+/// Loads a CA with its key. `name` is its path below the pki directory, without the extension.
+pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Authority, Problem> {
+    let file = |ending: &str| layout.pki().join(format!("{name}.{ending}"));
+    let (certificate, key) = (&file("crt"), &file("key"));
+    let place = key.display().to_string();
+    let Some(bytes) = files::read_optional(key)? else {
+        return Err(Problem::new(
+            "authority-missing",
+            "this node does not hold the authority's key",
+        )
+        .at(place)
+        .because("the node is no control plane, or the authority is kept outside of the cluster"));
+    };
+    let text = Zeroizing::new(String::from_utf8(bytes).unwrap_or_default());
+    let authority = Authority::load(&files::read_text(certificate)?, &text);
+    authority.map(Authority::of_cluster).map_err(|error| {
+        Problem::new(
+            "certificates",
+            format!("cannot sign with the authority: {error}"),
+        )
+        .at(place)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn takes_all_of_the_shared_keys_and_nothing_else() {
+        let all: BTreeMap<String, Vec<u8>> = SHARED_KEYS
+            .iter()
+            .map(|name| ((*name).to_owned(), vec![1]))
+            .collect();
+        assert_eq!(received(&all).unwrap().len(), SHARED_KEYS.len());
+
+        let mut less = all.clone();
+        less.remove("sa.key");
+        let mut more = all.clone();
+        more.insert("../../shadow".to_owned(), vec![]);
+        let mut other = less.clone();
+        other.insert("../sa.key".to_owned(), vec![]);
+        for wrong in [less, more, other] {
+            assert_eq!(received(&wrong).unwrap_err().code, "join-material");
+        }
+    }
+
+    #[test]
+    fn keys_are_for_root_alone() {
+        assert_eq!(mode("ca.crt"), 0o644);
+        for name in ["ca.key", "sa.pub", "etcd/ca.key"] {
+            assert_eq!(mode(name), 0o600);
+        }
+    }
+
+    #[test]
+    fn installing_keeps_the_administrators_files_in_a_mounted_directory() {
+        use crate::host::files::testing::{bind, in_mount_namespace, touch};
+        in_mount_namespace(|root| {
+            let paths = crate::paths::Paths::under(root);
+            let layout = Layout::of(&paths);
+            let own = ["oidc-ca.pem", "etcd/backup.crt", "webhooks/client.key"];
+            for name in own {
+                touch(&root.join("disk").join(name));
+            }
+            bind(&root.join("disk"), &layout.pki());
+            for content in ["first try", "second try"] {
+                for name in names() {
+                    let file = layout.staged_pki().join(name);
+                    files::write_atomic(&file, content.as_bytes(), 0o600).unwrap();
+                }
+                install(&layout).unwrap();
+                let read = |name: &str| files::read_text(&layout.pki().join(name)).unwrap();
+                assert!(names().all(|name| read(&name) == content));
+                assert!(own.iter().all(|name| read(name) == "content"));
+                assert!(!layout.staged_pki().exists());
+            }
+        });
+    }
+}

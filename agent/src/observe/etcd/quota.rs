@@ -1,0 +1,58 @@
+//! Reads the local member's backend quota from its options.
+
+use crate::etcd::standalone::environment_file;
+use crate::host::files;
+use crate::kubeadm::layout::Layout;
+use crate::paths::Paths;
+
+/// etcd's own, where nothing else is set.
+const DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
+/// As a unit and as a static pod write it.
+const OPTIONS: [&str; 2] = ["ETCD_QUOTA_BACKEND_BYTES=", "--quota-backend-bytes="];
+
+pub fn of_member(paths: &Paths) -> u64 {
+    let files = [environment_file(paths), Layout::of(paths).etcd_manifest()];
+    let texts = files.iter().filter_map(|file| files::read_text(file).ok());
+    texts
+        .into_iter()
+        .find_map(|text| set(&text))
+        .unwrap_or(DEFAULT)
+}
+
+fn set(text: &str) -> Option<u64> {
+    let value = |option: &str| Some(text.split_once(option)?.1);
+    let value = OPTIONS.into_iter().find_map(value)?;
+    let value = value
+        .split(|c: char| c != '-' && !c.is_ascii_digit())
+        .next()?;
+    match value.parse::<i64>().ok()? {
+        0 => None,
+        // Without a limit.
+        bytes => Some(u64::try_from(bytes).unwrap_or(u64::MAX)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_way_to_set_it() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        assert_eq!(of_member(&paths), DEFAULT);
+        let pod = "    - etcd\n    - --quota-backend-bytes=4294967296\n    - --name=n1\n";
+        files::write_atomic(&Layout::of(&paths).etcd_manifest(), pod.as_bytes(), 0o600).unwrap();
+        assert_eq!(of_member(&paths), 4 << 30);
+        let unit = b"ETCD_NAME=n1\nETCD_QUOTA_BACKEND_BYTES=8589934592\nETCD_PRE_VOTE=true\n";
+        files::write_atomic(&environment_file(&paths), unit, 0o600).unwrap();
+        assert_eq!(of_member(&paths), 8 << 30);
+        for (text, expected) in [
+            ("--quota-backend-bytes=-1\n", Some(u64::MAX)),
+            ("--quota-backend-bytes=0\n", None),
+            ("--quota-backend-bytes=many\n", None),
+        ] {
+            assert_eq!(set(text), expected, "{text}");
+        }
+    }
+}

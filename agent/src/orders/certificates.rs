@@ -1,0 +1,5 @@
+//! Orders that issue certificates with the cluster's CAs.
+
+pub mod renewal;
+pub mod serving;
+pub mod sign_client;

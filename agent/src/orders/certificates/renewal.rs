@@ -1,0 +1,85 @@
+//! Renews this node's certificates with the same CAs, names and usages.
+
+mod etcd;
+mod kubeadm;
+mod kubelet;
+
+use super::serving::unissued;
+use crate::context::{Context, Distro, Done};
+use crate::etcd::PEER_PORT;
+use crate::host::key_pair::{Pair, first_certificate};
+use quorate_pki::{Authority, CertificateInfo, IssuedWithKey, SKEW};
+use quorate_proto::v1::{Problem, RenewCertificates};
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+pub async fn run(context: &Context, order: &RenewCertificates) -> Done {
+    let since = u64::try_from(order.not_before_unix).unwrap_or_default();
+    let since = UNIX_EPOCH + Duration::from_secs(since);
+    match context.distro()? {
+        Distro::Kubeadm => kubeadm::run(context, since, order.without_quorum).await,
+        Distro::Etcd => etcd::run(context, since, order.without_quorum).await,
+    }
+}
+
+/// Whether a new certificate can be seen there. An etcd that was started without a quorum answers only other members until there is one, and
+/// no API server runs without it.
+fn answers(port: u16, without_quorum: bool) -> bool {
+    !without_quorum || port == PEER_PORT
+}
+
+fn is_older(info: &CertificateInfo, since: SystemTime) -> bool {
+    info.issued < since
+}
+
+/// The pair's certificate, if the pair is there and older than that.
+fn old(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInfo>, Problem> {
+    let (certificate, _) = pair.read()?;
+    if certificate.is_empty() {
+        return Ok(None);
+    }
+    let info = first_certificate(&certificate).ok_or_else(|| unreadable(&pair.certificate()))?;
+    Ok(Some(info).filter(|info| is_older(info, since)))
+}
+
+/// As long as the present one was to last, unless said otherwise. Never as of before `since`, which is by the coordinator's clock: on a
+/// machine whose own is behind it would be renewed again and again.
+fn reissue(
+    authority: &Authority,
+    certificate: &str,
+    key: &str,
+    validity: Option<Duration>,
+    since: SystemTime,
+) -> Result<IssuedWithKey, Problem> {
+    let info =
+        first_certificate(certificate).ok_or_else(|| unreadable(Path::new("certificate")))?;
+    let life = info.not_after.duration_since(info.issued);
+    let life = life.unwrap_or_default().max(SKEW);
+    let now = SystemTime::now().max(since);
+    authority
+        .reissue(certificate, key, &info.names, validity.unwrap_or(life), now)
+        .map_err(|error| unissued(&error))
+}
+
+fn renew_pair(
+    context: &Context,
+    authority: &Authority,
+    pair: &Pair,
+    validity: Option<Duration>,
+    since: SystemTime,
+    own: fn(&Path) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let place = pair.certificate().display().to_string();
+    context.say(format!("renewing {place}"));
+    let (certificate, key) = pair.read()?;
+    let new = reissue(authority, &certificate, &key, validity, since)
+        .map_err(|problem| problem.at(&place))?;
+    pair.install(&context.paths, &new.issued.cert_pem, &new.key_pem, own)
+}
+
+fn unreadable(place: &Path) -> Problem {
+    Problem::new("certificate", "a certificate cannot be read")
+        .at(place.display().to_string())
+        .because("it was edited by hand, or the disk is damaged")
+        .next("reset the node and join it again")
+}

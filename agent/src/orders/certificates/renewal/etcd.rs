@@ -1,0 +1,48 @@
+//! Renews the certificates of a standalone etcd member. Nothing restarts: etcd and the agent read them for each connection.
+
+use super::{answers, old, renew_pair};
+use crate::context::{Context, Distro, Done, Outcome};
+use crate::etcd::standalone::{certificates, health, ownership};
+use crate::host::key_pair::Pair;
+use crate::orders::certificates::serving::servers::Subject;
+use crate::orders::certificates::serving::verify;
+use std::time::SystemTime;
+
+pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> Done {
+    ownership::require(context)?;
+    let subject = Subject::of(context, Distro::Etcd)?;
+    let validity = Some(certificates::LEAF_VALIDITY);
+    let client = Pair::new(context.paths.etcd_pki(), "client");
+    if old(&client, since)?.is_some() {
+        renew_pair(
+            context,
+            &subject.authority,
+            &client,
+            validity,
+            since,
+            |_| Ok(()),
+        )?;
+    }
+    for serving in &subject.serving {
+        if old(&serving.pair, since)?.is_some() {
+            let own = subject.own_key;
+            renew_pair(
+                context,
+                &subject.authority,
+                &serving.pair,
+                validity,
+                since,
+                own,
+            )?;
+        }
+    }
+    let serving = subject.serving.iter();
+    for serving in serving.filter(|it| answers(it.address.port(), without_quorum)) {
+        verify::served(context, serving).await?;
+    }
+    if !without_quorum {
+        // With the new client certificate.
+        health::serves(context, &health::client(context)?).await?;
+    }
+    Ok(Outcome::done())
+}

@@ -1,0 +1,90 @@
+//! Reissues the kubelet's client certificate after it has expired. The kubelet can no longer renew it through the API and exits at
+//! startup, so on a control plane nothing would start etcd and the API server.
+
+use super::reissue;
+use crate::host::files;
+use crate::host::key_pair::first_certificate;
+use crate::kubeadm::kubelet::CURRENT;
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::pki::load_ca;
+use quorate_proto::v1::Problem;
+use std::fs;
+use std::path::PathBuf;
+use std::time::SystemTime;
+use zeroize::Zeroizing;
+
+/// Its file with a new one, if the present one has ended.
+pub fn ended(
+    layout: &Layout<'_>,
+    since: SystemTime,
+) -> Result<Option<(PathBuf, Zeroizing<String>)>, Problem> {
+    let link = layout.kubelet("pki").join(CURRENT);
+    let Some(bytes) = files::read_optional(&link)?.map(Zeroizing::new) else {
+        return Ok(None);
+    };
+    let both = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
+    // One that cannot be read is the kubelet's matter.
+    let has_ended = first_certificate(&both).is_some_and(|it| it.not_after <= SystemTime::now());
+    if !has_ended {
+        return Ok(None);
+    }
+    // The link stays: a kubelet does not renew a plain file.
+    let file = fs::canonicalize(&link).map_err(|error| {
+        Problem::new("file", format!("cannot follow a link: {error}"))
+            .at(link.display().to_string())
+    })?;
+    let new = reissue(&load_ca(layout, "ca")?, &both, &both, None, since)?;
+    let text = format!("{}{}", new.issued.cert_pem, new.key_pem.as_str());
+    Ok(Some((file, Zeroizing::new(text))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::paths::Paths;
+    use quorate_pki::{Authority, Leaf, Usage, pair_matches};
+    use std::os::unix::fs::symlink;
+    use std::time::Duration;
+
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+
+    #[test]
+    fn renewed_only_once_it_has_ended() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        let layout = Layout::of(&paths);
+        let now = SystemTime::now();
+        assert!(ended(&layout, now).unwrap().is_none(), "there is none");
+
+        let ca = Authority::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
+        for (name, text) in [("ca.crt", ca.cert_pem()), ("ca.key", ca.key_pem().as_str())] {
+            files::write_atomic(&layout.pki().join(name), text.as_bytes(), 0o600).unwrap();
+        }
+        let folder = layout.kubelet("pki");
+        let file = folder.join("kubelet-client-1.pem");
+        let leaf = Leaf {
+            common_name: "system:node:n1".into(),
+            organization: vec!["system:nodes".into()],
+            names: vec![],
+            uri: None,
+            usage: Usage::Client,
+            validity: 365 * DAY,
+        };
+        for (age, has_ended) in [(364, false), (366, true)] {
+            let pair = ca.issue(&leaf, now - age * DAY).unwrap();
+            let both = format!("{}{}", pair.issued.cert_pem, pair.key_pem.as_str());
+            files::write_atomic(&file, both.as_bytes(), 0o600).unwrap();
+            if age == 364 {
+                symlink(&file, folder.join(CURRENT)).unwrap();
+            }
+            let new = ended(&layout, now).unwrap();
+            assert_eq!(new.is_some(), has_ended, "{age} days old");
+            let Some((place, text)) = new else { continue };
+            assert_eq!(place, fs::canonicalize(&file).unwrap(), "not the link");
+            assert!(pair_matches(&text, &text));
+            let info = first_certificate(&text).unwrap();
+            assert!(info.not_after > now + 300 * DAY);
+            assert_eq!(info.common_name, "system:node:n1");
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Lists the serving certificates of each distribution, with their CA and the addresses where they are served.
+
+use super::names::Own;
+use crate::context::{Context, Distro};
+use crate::etcd::standalone::{certificates, ownership as etcd_claim};
+use crate::etcd::{CLIENT_PORT, PEER_PORT};
+use crate::host::files;
+use crate::host::key_pair::Pair;
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
+use crate::kubeadm::{ownership as kubeadm_claim, pki};
+use quorate_pki::{Authority, CertificateInfo, Name, SKEW};
+use quorate_proto::kubeadm::{API_PORT, first_service};
+use quorate_proto::v1::Problem;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+/// One pair and where it is served.
+pub struct Serving {
+    pub pair: Pair,
+    pub address: SocketAddr,
+}
+
+pub struct Subject {
+    pub authority: Authority,
+    pub own: Own,
+    pub serving: Vec<Serving>,
+    /// Lets the server read a new key.
+    pub own_key: fn(&Path) -> Result<(), Problem>,
+    /// `None`: as long as the present one.
+    validity: Option<Duration>,
+}
+
+impl Subject {
+    pub fn of(context: &Context, distribution: Distro) -> Result<Self, Problem> {
+        match distribution {
+            Distro::Kubeadm => kubeadm(context),
+            Distro::Etcd => etcd(context),
+        }
+    }
+
+    #[cfg(test)]
+    pub fn test(authority: Authority, own: Own, serving: Serving) -> Self {
+        Subject {
+            authority,
+            own,
+            serving: vec![serving],
+            own_key: |_| Ok(()),
+            validity: None,
+        }
+    }
+
+    pub fn validity(&self, present: &CertificateInfo) -> Duration {
+        self.validity.unwrap_or_else(|| {
+            let life = present.not_after.duration_since(present.issued);
+            life.unwrap_or_default().max(SKEW)
+        })
+    }
+}
+
+fn kubeadm(context: &Context) -> Result<Subject, Problem> {
+    kubeadm_claim::require(context)?;
+    let layout = Layout::of(&context.paths);
+    let (address, name) = node(context)?;
+    let manifest = files::read_optional(&layout.manifests().join("kube-apiserver.yaml"))?;
+    let ranges = service_ranges(&String::from_utf8_lossy(&manifest.unwrap_or_default()))
+        .unwrap_or_else(|| {
+            context
+                .cluster()
+                .map(|it| it.service_subnet.clone())
+                .unwrap_or_default()
+        });
+    let service = first_service(&ranges).or_else(|| first_service(DEFAULT_SERVICE_SUBNET));
+    Ok(Subject {
+        authority: pki::load_ca(&layout, "ca")?,
+        own: Own {
+            required: vec![name, Name::Ip(address)],
+            kept: service.map(Name::Ip).into_iter().collect(),
+        },
+        serving: vec![Serving {
+            pair: Pair::new(layout.pki(), "apiserver"),
+            address: SocketAddr::new(address, API_PORT),
+        }],
+        own_key: |_| Ok(()),
+        validity: None,
+    })
+}
+
+fn etcd(context: &Context) -> Result<Subject, Problem> {
+    etcd_claim::require(context)?;
+    let (address, name) = node(context)?;
+    let folder = context.paths.etcd_pki();
+    let serving = |stem: &str, port| Serving {
+        pair: Pair::new(&folder, stem),
+        address: SocketAddr::new(address, port),
+    };
+    Ok(Subject {
+        authority: certificates::required(&context.paths, context.cluster()?)?,
+        own: Own {
+            required: vec![
+                name,
+                Name::Ip(address),
+                Name::Dns("localhost".to_owned()),
+                Name::Ip(IpAddr::from([127, 0, 0, 1])),
+                Name::Ip(std::net::Ipv6Addr::LOCALHOST.into()),
+            ],
+            kept: Vec::new(),
+        },
+        serving: vec![serving("server", CLIENT_PORT), serving("peer", PEER_PORT)],
+        own_key: certificates::show_key_to_etcd,
+        validity: Some(certificates::LEAF_VALIDITY),
+    })
+}
+
+fn node(context: &Context) -> Result<(IpAddr, Name), Problem> {
+    let node = context.node()?;
+    let address = context.node_address()?;
+    let name =
+        Name::parse(&node.name).map_err(|error| Problem::new("name-invalid", error.to_string()))?;
+    Ok((address, name))
+}
+
+fn service_ranges(manifest: &str) -> Option<String> {
+    let line = manifest
+        .lines()
+        .find_map(|line| line.split_once("--service-cluster-ip-range="))?;
+    let value = line.1.trim().trim_matches(['"', '\'']);
+    (!value.is_empty()).then(|| value.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_range_of_services() {
+        for (manifest, expected) in [
+            (
+                "    - --service-cluster-ip-range=10.96.0.0/12\n",
+                Some("10.96.0.0/12"),
+            ),
+            (
+                "    - \"--service-cluster-ip-range=fd00::/108\"\n",
+                Some("fd00::/108"),
+            ),
+            ("kind: Pod", None),
+        ] {
+            assert_eq!(service_ranges(manifest).as_deref(), expected, "{manifest}");
+        }
+    }
+}

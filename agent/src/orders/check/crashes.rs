@@ -1,0 +1,61 @@
+//! Reports the kubelet and the static pods that are not running, each with its last log lines.
+
+use crate::context::Context;
+use crate::findings::fatal;
+use crate::kubeadm::crash_loop;
+use quorate_proto::v1::{Finding, Severity};
+use std::time::Duration;
+
+/// The other checks are still wanted if containerd or the journal does not answer.
+const LIMIT: Duration = Duration::from_secs(8);
+
+pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> {
+    let of_pod = async |name: &str, pod: &str| {
+        let problem = crash_loop::pod_down(context, pod).await.filter(|_| etcd)?;
+        Some(fatal(name, problem))
+    };
+    let all = async {
+        if !kubelet {
+            return Vec::new();
+        }
+        let found = tokio::join!(
+            async { Some(fatal("Kubelet", crash_loop::kubelet_down(context).await?)) },
+            of_pod("EtcdContainer", crash_loop::ETCD),
+            of_pod("ApiServer", crash_loop::API_SERVER),
+            of_pod("ControllerManager", crash_loop::CONTROLLER_MANAGER),
+            of_pod("Scheduler", crash_loop::SCHEDULER),
+        );
+        <[_; 5]>::from(found).into_iter().flatten().collect()
+    };
+    tokio::time::timeout(LIMIT, all).await.unwrap_or_default()
+}
+
+/// A cause replaces the failed finding of the same name, which knows only the symptom.
+pub fn add(findings: &mut Vec<Finding>, causes: Vec<Finding>) {
+    for cause in causes {
+        match findings.iter_mut().find(|it| it.name == cause.name) {
+            Some(symptom) if symptom.severity() == Severity::Ok => {}
+            Some(symptom) => *symptom = cause,
+            None => findings.push(cause),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::findings::ok;
+    use quorate_proto::v1::Problem;
+
+    #[test]
+    fn a_cause_replaces_its_symptom() {
+        let failed = |name, what| fatal(name, Problem::new("x", what));
+        let mut findings = vec![ok("Kubelet", "healthy"), failed("ApiServer", "no answer")];
+        let causes = vec![
+            failed("ApiServer", "unknown flag"),
+            failed("Scheduler", "panic"),
+        ];
+        add(&mut findings, causes.clone());
+        assert_eq!(findings[1..], causes);
+    }
+}

@@ -1,0 +1,22 @@
+//! Creates the cluster's CA on the bootstrap node. The key leaves this node only in the sealed part of a result, for other members.
+
+use crate::context::{Context, Done, Outcome};
+use crate::etcd::standalone::certificates;
+use crate::etcd::standalone::ownership::claim;
+use crate::etcd::version;
+use crate::state::markers;
+use quorate_proto::v1::CreateAuthority;
+
+pub async fn run(context: &Context, order: &CreateAuthority) -> Done {
+    version::require_installed().await?;
+    claim(context)?;
+    let cluster = context.cluster()?;
+    if certificates::load(&context.paths, cluster)?.is_none() {
+        context.say("making the cluster's certificate authority");
+        certificates::create(&context.paths, cluster)?;
+    }
+    markers::update(&context.paths, |marks| {
+        marks.authority.clone_from(&order.digest);
+    })?;
+    Ok(Outcome::done())
+}

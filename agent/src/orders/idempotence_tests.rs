@@ -1,0 +1,177 @@
+//! Checks that every order leaves the same state when it runs twice, or is killed at any point and runs again.
+//!
+//! [`harness`] runs an order against [`fake_machine`] and a fake API server. [`etcd`], [`kubeadm`] and [`objects`] hold the cases.
+
+mod etcd;
+mod fake_machine;
+mod harness;
+mod kubeadm;
+mod objects;
+
+use super::{membership, snapshot};
+use crate::kube::testing::FakeApi;
+use crate::net::traffic_pause;
+use crate::runner::recover::{Found, Recovery, recover};
+use crate::state::journal::{self, Entry};
+use Proof::{NeverRestarted, ReadOnly, Run, Test};
+use harness::{Case, State, Told, World, differences};
+use quorate_proto::v1::Order;
+use quorate_proto::v1::order::Action;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How a kind of order is shown to be idempotent.
+enum Proof {
+    /// The harness runs these cases.
+    Run(Vec<Case>),
+    /// The harness has no etcd API and no packet filter. This test repeats or interrupts the order's work.
+    Test(fn()),
+    /// The table of order properties says that it changes nothing.
+    ReadOnly,
+    /// The runner reports it as interrupted instead of starting it a second time.
+    NeverRestarted,
+}
+
+/// Declares one test for each row.
+macro_rules! tests {
+    ($($name:ident: $($kind:ident)|+ => $proof:expr,)+) => {
+        // Fails to compile while a kind of order has no row.
+        const _: fn(Action) = |action| match action {
+            $($(Action::$kind(_))|+ => {})+
+        };
+
+        $(#[test]
+        fn $name() {
+            verify(&[$(Action::$kind(Default::default())),+], $proof);
+        })+
+    };
+}
+
+tests! {
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | SendSnapshot => ReadOnly,
+    drills: Measure | ReplacePod => NeverRestarted,
+    change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
+    take_snapshot: TakeSnapshot => Test(snapshot::tests::a_members_database_is_saved_once_and_whole),
+    recover_member: RecoverMember => Test(super::etcd::tests::a_survivor_forms_a_cluster_of_one_from_its_data),
+    hand_over: HandOver => Test(traffic_pause::tests::the_kernel_ends_every_hold),
+    install: Install => Run(vec![
+        kubeadm::install_beside_packages(),
+        kubeadm::install_beside_swap_that_is_off(),
+        kubeadm::install_artifacts(),
+    ]),
+    create_authority: CreateAuthority => Run(vec![etcd::create_authority(), kubeadm::create_authority()]),
+    // For a standalone etcd, Init, StartMember and FinishMember need the real process, so only the host tests interrupt them.
+    init: Init => Run(vec![kubeadm::init()]),
+    export_join_material: ExportJoinMaterial => Run(vec![etcd::export()]),
+    prepare_member: PrepareMember => Run(vec![etcd::prepare_member(), kubeadm::prepare_member()]),
+    start_member: StartMember => Run(vec![kubeadm::start_member()]),
+    finish_member: FinishMember => Run(vec![kubeadm::finish_member()]),
+    join_worker: JoinWorker => Run(vec![kubeadm::join_worker()]),
+    configure_load_balancer: ConfigureLoadBalancer => Run(vec![etcd::configure_load_balancer()]),
+    apply_manifests: ApplyManifests => Run(vec![objects::apply_manifests()]),
+    upload_config: UploadConfig => Run(vec![objects::upload_config()]),
+    configure_node: ConfigureNode => Run(vec![objects::configure_node()]),
+    delete_node: DeleteNode => Run(vec![objects::delete_node()]),
+    reset: Reset => Run(vec![etcd::reset(), kubeadm::reset()]),
+    sign_client: SignClient => Run(vec![etcd::sign_client()]),
+    set_serving_names: SetServingNames => Run(vec![etcd::set_serving_names()]),
+    set_cluster_endpoint: SetClusterEndpoint => Run(vec![objects::set_cluster_endpoint()]),
+    set_node_endpoint: SetNodeEndpoint => Run(vec![kubeadm::set_node_endpoint()]),
+    restart_kube_proxy: RestartKubeProxy => Run(vec![objects::restart_kube_proxy()]),
+    renew_certificates: RenewCertificates => Run(vec![etcd::renew_certificates()]),
+    approve_serving: ApproveServing => Run(vec![objects::approve_serving()]),
+    drain_node: DrainNode => Run(vec![objects::drain_node()]),
+    stop_serving: StopServing => Run(vec![etcd::stop_serving(), kubeadm::stop_serving()]),
+    taint_node: TaintNode => Run(vec![objects::taint_node()]),
+    untaint_node: UntaintNode => Run(vec![objects::untaint_node()]),
+    stop_node: StopNode => Run(vec![etcd::stop_node(), kubeadm::stop_node()]),
+    start_node: StartNode => Run(vec![etcd::start_node()]),
+    check_storage: CheckStorage => Run(vec![etcd::check_storage()]),
+    take_down: TakeDown => Run(vec![etcd::take_down()]),
+}
+
+fn verify(actions: &[Action], proof: Proof) {
+    match proof {
+        Run(cases) => run(actions, &cases),
+        Test(test) => test(),
+        ReadOnly => assert!(actions.iter().all(|it| it.properties().read_only)),
+        NeverRestarted => assert!(actions.iter().all(is_interrupted_by_a_restart)),
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn run(actions: &[Action], cases: &[Case]) {
+    let kinds: BTreeSet<_> = cases.iter().map(|it| it.action.kind()).collect();
+    assert_eq!(kinds, actions.iter().map(Action::kind).collect());
+    let api = FakeApi::start().await;
+    for case in cases {
+        let wrong = violations(&api, case).await;
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    }
+}
+
+fn is_interrupted_by_a_restart(action: &Action) -> bool {
+    let order = Order {
+        action: Some(action.clone()),
+        ..Order::default()
+    };
+    let entry = Entry::new(order, journal::State::Running { unit: "u".into() });
+    let found = Found {
+        unit_active: false,
+        sealed_there: true,
+        now_ms: entry.at,
+    };
+    matches!(
+        recover(&entry, Duration::MAX, found),
+        Recovery::Interrupted(_)
+    )
+}
+
+#[tokio::test]
+async fn the_kubelet_is_enabled_by_a_join_and_disabled_by_a_reset() {
+    let api = FakeApi::start().await;
+    for (case, enabled) in [
+        (kubeadm::join_worker(), true),
+        (kubeadm::prepare_member(), true),
+        (kubeadm::reset(), false),
+    ] {
+        let world = World::new(&api, case.there);
+        world.run(&case, None).await.1.expect("the order succeeds");
+        let found = world.machine().unit("kubelet.service").enabled;
+        assert_eq!(found, enabled, "{}", case.action.kind());
+    }
+}
+
+/// Runs the case twice, then kills it before each of its effects and runs it again. Returns every difference from a single run.
+async fn violations(api: &FakeApi, case: &Case) -> Vec<String> {
+    let name = format!("{} ({:?})", case.action.kind(), case.distribution);
+    let world = World::new(api, case.there);
+    let (whole, told) = world.run(case, None).await;
+    if let Err(problem) = &told {
+        return vec![format!("{name}: {problem}")];
+    }
+    let state = world.state();
+    let mut wrong = Vec::new();
+    let mut compare = |after: &str, again: Told, found: State| {
+        if again != told {
+            wrong.push(format!("{name}, {after}: {again:?} and not {told:?}"));
+        }
+        let differences = differences(&state, &found);
+        wrong.extend(
+            differences
+                .iter()
+                .map(|it| format!("{name}, {after}: {it}")),
+        );
+    };
+    let (_, again) = world.run(case, None).await;
+    compare("run twice", again, world.state());
+    for number in 0..whole.effects.len() {
+        let world = World::new(api, case.there);
+        let (killed, _) = world.run(case, Some(number)).await;
+        assert!(killed.killed, "{name}: {:?}", killed.effects);
+        let (_, again) = world.run(case, None).await;
+        let ahead = killed.effects.last().map_or("", String::as_str);
+        compare(&format!("killed ahead of {ahead:?}"), again, world.state());
+    }
+    wrong
+}

@@ -1,0 +1,303 @@
+//! Runs an order in a temporary root directory with a fake API server, and captures the state that it leaves.
+
+use super::fake_machine::{self, Machine, below};
+use crate::context::Done;
+use crate::haproxy::socket::SOCKET;
+use crate::host::fault_injection::{self, Programs, Seen};
+use crate::host::files;
+use crate::host::key_pair::first_certificate;
+use crate::kube::testing::FakeApi;
+use crate::orders;
+use crate::paths::Paths;
+use crate::state::markers;
+use crate::testing::context::{Folder, context_under};
+use quorate_pki::pair_matches;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{
+    ArtifactRef, ClusterConfig, Distribution, JoinMaterial, Marks, NodeConfig, Order, Problem,
+};
+use serde_json::Value;
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Poll;
+use std::time::SystemTime;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixListener;
+use tokio_util::task::AbortOnDropHandle;
+
+const CLUSTER: &str = "01JD0000000000000000000000";
+/// Each write is synced, which costs nothing there.
+const IN_MEMORY: &str = "/dev/shm";
+/// What lasts until the next boot only, and a memory of what could be read again.
+const PASSING: [&str; 2] = ["run/", "var/lib/quorate-agent/programs.json"];
+
+/// An order, and what it finds.
+pub struct Case {
+    pub distribution: Distribution,
+    pub node: NodeConfig,
+    pub material: Option<JoinMaterial>,
+    pub action: Action,
+    pub there: fn(&World<'_>),
+}
+
+/// For a member of the cluster.
+pub fn case(distribution: Distribution, action: Action, there: fn(&World<'_>)) -> Case {
+    Case {
+        distribution,
+        node: member(),
+        material: None,
+        action,
+        there,
+    }
+}
+
+pub fn member() -> NodeConfig {
+    NodeConfig {
+        name: "n1".into(),
+        address: "10.0.0.1".into(),
+        member: true,
+        ..NodeConfig::default()
+    }
+}
+
+pub fn cluster(distribution: Distribution) -> ClusterConfig {
+    let version = match distribution {
+        Distribution::Kubeadm => "v1.33.13",
+        Distribution::Etcd | Distribution::Unspecified => "",
+    };
+    ClusterConfig {
+        id: CLUSTER.into(),
+        distribution: distribution as i32,
+        version: version.into(),
+        ..ClusterConfig::default()
+    }
+}
+
+/// Status and names of the secrets that an order ended with; the secrets are others each time.
+pub type Told = Result<(i32, Vec<String>), Problem>;
+
+/// What is there, by where it is.
+pub type State = BTreeMap<String, String>;
+
+pub struct World<'a> {
+    root: tempfile::TempDir,
+    pub paths: Paths,
+    pub api: &'a FakeApi,
+    machine: Arc<Mutex<Machine>>,
+    _haproxy: AbortOnDropHandle<()>,
+}
+
+impl<'a> World<'a> {
+    /// The cluster's objects of an earlier one are gone.
+    pub fn new(api: &'a FakeApi, there: fn(&World<'_>)) -> Self {
+        for path in api.all().keys() {
+            api.remove(path);
+        }
+        let root = match Path::new(IN_MEMORY).is_dir() {
+            true => tempfile::tempdir_in(IN_MEMORY),
+            false => tempfile::tempdir(),
+        };
+        let root = root.expect("a folder");
+        let paths = Paths::under(root.path());
+        let machine = Arc::new(Mutex::new(Machine::at(root.path())));
+        let socket = paths.at(SOCKET);
+        fs::create_dir_all(socket.parent().expect("a folder")).expect("made");
+        let listener = UnixListener::bind(&socket).expect("a socket");
+        let haproxy = tokio::spawn(answer(listener, machine.clone()));
+        let world = World {
+            root,
+            paths,
+            api,
+            machine,
+            _haproxy: AbortOnDropHandle::new(haproxy),
+        };
+        there(&world);
+        world.machine().read();
+        world
+    }
+
+    pub fn machine(&self) -> MutexGuard<'_, Machine> {
+        self.machine.lock().expect("lock")
+    }
+
+    pub fn write(&self, place: &str, text: &str) {
+        let path = self.paths.at(place);
+        fs::create_dir_all(path.parent().expect("a folder")).expect("made");
+        fs::write(path, text).expect("written");
+    }
+
+    /// This node belongs to the cluster.
+    pub fn belongs(&self, more: fn(&mut Marks)) {
+        let belongs = |marks: &mut Marks| {
+            marks.cluster_id = CLUSTER.to_owned();
+            more(marks);
+        };
+        markers::update(&self.paths, belongs).expect("marks");
+    }
+
+    /// A unit that runs, now and after a boot.
+    pub fn runs(&self, unit: &str) {
+        let mut machine = self.machine();
+        machine.unit(unit).enabled = true;
+        machine.start(unit);
+    }
+
+    /// The API server's administrator is here.
+    pub fn control_plane(&self) {
+        for name in ["admin.conf", "controller-manager.conf"] {
+            let file = self.api.paths.kubernetes().join(name);
+            let text = files::read_text(&file).expect("written");
+            self.write(&format!("/etc/kubernetes/{name}"), &text);
+        }
+    }
+
+    /// `killed_at`: the number of the effect that does not happen any more.
+    pub async fn run(&self, case: &Case, killed_at: Option<usize>) -> (Seen, Told) {
+        let artifacts = self.artifacts(&case.action);
+        let artifacts: Vec<(&str, &str)> = artifacts
+            .iter()
+            .map(|(digest, path)| (digest.as_str(), path.as_str()))
+            .collect();
+        let (mut context, _) = context_under(self.paths.clone(), Folder::of(&artifacts));
+        context.material = case.material.clone().map(Arc::new);
+        context.order = Arc::new(Order {
+            id: "01JD0000000000000000000001".into(),
+            cluster: Some(cluster(case.distribution)),
+            node: Some(case.node.clone()),
+            action: Some(case.action.clone()),
+            ..Order::default()
+        });
+        let machine = self.machine.clone();
+        let play = move |words: &[&str], input: &str| {
+            let mut machine = machine.lock().expect("lock");
+            machine.play(words, input)
+        };
+        let programs = Programs {
+            only_reads: fake_machine::only_reads,
+            play: Box::new(play),
+        };
+        fault_injection::begin(programs, killed_at);
+        let machine = self.machine.clone();
+        fault_injection::fake_servers(Box::new(move |port, request| {
+            machine.lock().expect("lock").serve(port, request)
+        }));
+        let done = caught(Box::pin(orders::execute(&context))).await;
+        let seen = fault_injection::end();
+        let told: Told = match done {
+            Ok(done) => done.map(|outcome| {
+                let sealed = outcome.sealed.unwrap_or_default();
+                (
+                    outcome.result.status,
+                    sealed.files.keys().cloned().collect(),
+                )
+            }),
+            Err(_) if seen.killed => Err(Problem::new("killed", "killed")),
+            Err(panic) => resume_unwind(panic),
+        };
+        (seen, told)
+    }
+
+    /// Digest and place of each that the order names. A program holds its name, an archive its tags.
+    fn artifacts(&self, action: &Action) -> Vec<(String, String)> {
+        let Action::Install(install) = action else {
+            return Vec::new();
+        };
+        let place = |artifact: &ArtifactRef| {
+            let place = format!("/srv/{}", artifact.name);
+            let text = match artifact.images.is_empty() {
+                true => artifact.name.clone(),
+                false => artifact.images.join("\n"),
+            };
+            self.write(&place, &text);
+            let path = self.paths.at(&place).display().to_string();
+            (artifact.digest.clone(), path)
+        };
+        install.artifacts.iter().map(place).collect()
+    }
+
+    /// Everything that an order may have changed.
+    pub fn state(&self) -> State {
+        let mut state = self.machine().state();
+        let root = self.root.path();
+        for path in below(root) {
+            let name = path.strip_prefix(root).expect("below it");
+            let name = name.display().to_string();
+            if !PASSING.iter().any(|it| name.starts_with(it)) {
+                state.insert(name, content(&path, root));
+            }
+        }
+        for (path, mut object) in self.api.all() {
+            // Written once more is not another object.
+            let metadata = object.pointer_mut("/metadata");
+            if let Some(metadata) = metadata.and_then(Value::as_object_mut) {
+                metadata.remove("resourceVersion");
+            }
+            state.insert(path, object.to_string());
+        }
+        state
+    }
+}
+
+/// Where two states are not the same.
+pub fn differences(expected: &State, found: &State) -> Vec<String> {
+    let places: BTreeSet<&String> = expected.keys().chain(found.keys()).collect();
+    let different = places
+        .into_iter()
+        .filter(|it| expected.get(*it) != found.get(*it));
+    different
+        .map(|it| {
+            let (expected, found) = (expected.get(it), found.get(it));
+            format!("{it}: {found:?} and not {expected:?}")
+        })
+        .collect()
+}
+
+/// Mode and text; of keys and certificates what is the same each time.
+fn content(path: &Path, root: &Path) -> String {
+    let mode = fs::metadata(path).expect("there").permissions().mode() & 0o777;
+    let text = fs::read(path).expect("read");
+    let text = String::from_utf8_lossy(&text).into_owned();
+    let certificate = first_certificate(&text);
+    let said = match certificate {
+        Some(info) => {
+            let key = fs::read_to_string(path.with_extension("key"));
+            let fits = pair_matches(&text, &key.unwrap_or_default());
+            // The renewal case asks for certificates that are dated in the future.
+            let renewed = info.issued > SystemTime::now();
+            let (subject, names) = (info.subject, info.names);
+            format!("{subject} {names:?}, fits its key: {fits}, renewed: {renewed}")
+        }
+        None if text.contains("PRIVATE KEY") => "a key".to_owned(),
+        None => text.replace(&root.display().to_string(), ""),
+    };
+    format!("{mode:o} {said}")
+}
+
+/// A kill is a panic, after which nothing of the order goes on.
+async fn caught(
+    mut work: Pin<Box<impl Future<Output = Done>>>,
+) -> Result<Done, Box<dyn Any + Send>> {
+    let polled = std::future::poll_fn(|context| {
+        match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
+            Ok(polled) => polled.map(Ok),
+            Err(panic) => Poll::Ready(Err(panic)),
+        }
+    });
+    polled.await
+}
+
+async fn answer(listener: UnixListener, machine: Arc<Mutex<Machine>>) {
+    while let Ok((mut stream, _)) = listener.accept().await {
+        let mut command = [0; 256];
+        let read = stream.read(&mut command).await.unwrap_or_default();
+        let command = String::from_utf8_lossy(&command[..read]).into_owned();
+        let answer = machine.lock().expect("lock").haproxy(&command);
+        let _ = stream.write_all(answer.as_bytes()).await;
+    }
+}

@@ -1,0 +1,207 @@
+//! Cases for orders that change Kubernetes objects from a control plane.
+
+use super::harness::{Case, World, case, member};
+use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config, nodes, pods, serving_csrs};
+use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
+use quorate_proto::v1::Distribution::Kubeadm;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{
+    ApplyManifests, ApproveServing, ConfigureNode, DeleteNode, DrainNode, Endpoint, Manifest,
+    NodeConfig, RestartKubeProxy, SetClusterEndpoint, TaintNode, UntaintNode, UploadConfig,
+};
+use serde_json::{Value, json};
+use std::sync::LazyLock;
+
+/// Another node.
+const NODE: &str = "w1";
+const OLD: &str = "old:6443";
+const NEW: &str = "lb:6443";
+const MANIFEST: &str = "kind: Deployment\nmetadata: {name: web}\n";
+
+fn is_control_plane(world: &World<'_>) {
+    world.belongs(|marks| {
+        marks.configured_nodes.insert(NODE.into(), "old".into());
+    });
+    world.control_plane();
+}
+
+fn has_node(world: &World<'_>) {
+    is_control_plane(world);
+    let node = json!({"metadata": {"name": NODE}, "spec": {}});
+    world.api.put(&nodes::node_path(NODE), node);
+}
+
+pub fn apply_manifests() -> Case {
+    let order = ApplyManifests {
+        digest: "d".into(),
+        manifests: vec![Manifest {
+            name: "web.yaml".into(),
+            yaml: MANIFEST.into(),
+        }],
+        wait_seconds: 60,
+        nodes: 0,
+    };
+    case(Kubeadm, Action::ApplyManifests(order), |world| {
+        is_control_plane(world);
+        let scaled_down = json!({"metadata": {"name": "web"}, "spec": {"replicas": 0}});
+        let path = "/apis/apps/v1/namespaces/default/deployments/web";
+        world.api.put(path, scaled_down);
+    })
+}
+
+/// The user has removed their settings of the kubelet and of kube-proxy.
+pub fn upload_config() -> Case {
+    let previous = [
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 50\n",
+        "apiVersion: kubeproxy.config.k8s.io/v1alpha1\nkind: KubeProxyConfiguration\nmode: ipvs\n",
+    ];
+    let order = UploadConfig {
+        previous_documents: previous.map(String::from).into(),
+    };
+    case(Kubeadm, Action::UploadConfig(order), |world| {
+        is_control_plane(world);
+        let template = json!({"spec": {"containers": [{"name": "kube-proxy"}]}});
+        let set = json!({"metadata": {}, "spec": {"template": template}});
+        world.api.put(kube_proxy::DAEMON_SET, set);
+    })
+}
+
+pub fn approve_serving() -> Case {
+    static REQUEST: LazyLock<Value> = LazyLock::new(|| request(SUBJECT, NAMES));
+    let nodes = vec![member()];
+    case(
+        Kubeadm,
+        Action::ApproveServing(ApproveServing { nodes }),
+        |world| {
+            is_control_plane(world);
+            world
+                .api
+                .put(serving_csrs::LIST, json!({"items": [*REQUEST]}));
+            let approval = format!("{}/csr-1/approval", serving_csrs::PATH);
+            world.api.put(&approval, REQUEST.clone());
+        },
+    )
+}
+
+pub fn configure_node() -> Case {
+    let target = NodeConfig {
+        name: NODE.into(),
+        zone: "a".into(),
+        labels: [("disk".to_owned(), "fast".to_owned())].into(),
+        ..NodeConfig::default()
+    };
+    let order = ConfigureNode {
+        digest: "d".into(),
+        target: Some(target),
+    };
+    case(Kubeadm, Action::ConfigureNode(order), has_node)
+}
+
+pub fn delete_node() -> Case {
+    let order = DeleteNode {
+        name: NODE.into(),
+        unwritten_only: false,
+    };
+    case(Kubeadm, Action::DeleteNode(order), has_node)
+}
+
+pub fn drain_node() -> Case {
+    let order = DrainNode {
+        name: NODE.into(),
+        within_seconds: 60,
+    };
+    case(Kubeadm, Action::DrainNode(order), has_node)
+}
+
+/// With a pod that is to be freed.
+pub fn taint_node() -> Case {
+    let order = TaintNode {
+        name: NODE.into(),
+        lease_unix_us: 5_000_000,
+    };
+    case(Kubeadm, Action::TaintNode(order), |world| {
+        has_node(world);
+        let lease = json!({"metadata": {}, "spec": {"renewTime": "1970-01-01T00:00:05Z"}});
+        world.api.put(&nodes::lease_path(NODE), lease);
+        let pod = json!({
+            "metadata": {"name": "a", "namespace": "d", "uid": "a"},
+            "spec": {},
+            "status": {"phase": "Running"},
+        });
+        let path = pods::path(&pod).expect("a name");
+        world.api.put(&path, pod.clone());
+        let list = json!({"items": [pod]});
+        world.api.put(&nodes::pods_path(NODE), list);
+    })
+}
+
+pub fn untaint_node() -> Case {
+    let order = UntaintNode { name: NODE.into() };
+    case(Kubeadm, Action::UntaintNode(order), |world| {
+        is_control_plane(world);
+        let node = json!({
+            "metadata": {"name": NODE, "annotations": {nodes::OURS: "true"}},
+            "spec": {"taints": [nodes::out_of_service()]},
+        });
+        world.api.put(&nodes::node_path(NODE), node);
+    })
+}
+
+fn endpoint() -> Option<Endpoint> {
+    Some(Endpoint {
+        host: "lb".into(),
+        port: 6443,
+    })
+}
+
+pub fn set_cluster_endpoint() -> Case {
+    let order = SetClusterEndpoint {
+        endpoint: endpoint(),
+        names: vec!["lb".into()],
+        drop: Vec::new(),
+    };
+    case(Kubeadm, Action::SetClusterEndpoint(order), |world| {
+        is_control_plane(world);
+        let put = |path: &str, data: Value| {
+            let object = json!({"metadata": {"name": "x"}, "data": data});
+            world.api.put(path, object);
+        };
+        let configuration = format!("controlPlaneEndpoint: {OLD}\nkind: ClusterConfiguration\n");
+        let configuration = json!({"ClusterConfiguration": configuration});
+        put(kubeadm_config::PATH, configuration);
+        let clusters = format!("clusters:\n- cluster:\n    server: https://{OLD}\n  name: d\n");
+        let info = format!("{clusters}contexts: null\n");
+        put(cluster_info::PATH, json!({"kubeconfig": info}));
+        let context =
+            "contexts:\n- context: {cluster: d, user: d}\n  name: d\ncurrent-context: d\n";
+        let proxy = format!("{clusters}{context}");
+        put(kube_proxy::PATH, json!({"kubeconfig.conf": proxy}));
+    })
+}
+
+/// The new pod is there already, beside the one that is to go.
+pub fn restart_kube_proxy() -> Case {
+    let order = RestartKubeProxy {
+        endpoint: endpoint(),
+        nodes: vec![NODE.into()],
+        strays: Vec::new(),
+    };
+    case(Kubeadm, Action::RestartKubeProxy(order), |world| {
+        is_control_plane(world);
+        let set = json!({"metadata": {"name": "kube-proxy"}, "spec": {"template": {}}});
+        world.api.put(kube_proxy::DAEMON_SET, set);
+        let pod = |name: &str, endpoint: &str| {
+            json!({
+                "metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint}},
+                "spec": {"nodeName": NODE},
+                "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+            })
+        };
+        let (old, new) = (pod("old", OLD), pod("new", NEW));
+        let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
+        world.api.put(path, old.clone());
+        world
+            .api
+            .put(kube_proxy::PODS, json!({"items": [old, new]}));
+    })
+}

@@ -1,0 +1,345 @@
+//! Runs apt-get non-interactively, waits for its locks, and holds packages.
+
+use super::dpkg_repair::LOCK_WAIT;
+use crate::context::Context;
+use crate::host::tool::{Output, Tool};
+use quorate_proto::v1::Problem;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Refreshing the lists of every source of the host over a slow link.
+const UPDATE: Duration = Duration::from_secs(300);
+/// Between two tries while another apt holds its lists or downloads: apt itself waits for dpkg's lock only, and a fresh machine's own
+/// first update takes a minute.
+const BUSY_RETRY: Duration = Duration::from_secs(5);
+
+/// Nothing but the given files may come in: apt knows no source, and so has nothing to download. Its own --no-download does
+/// not work with files, and a source's equal version would go before a file. The caches stay as the host's own runs made them.
+const ONLY_FILES: [&str; 8] = [
+    "-o",
+    "Dir::Etc::sourcelist=/dev/null",
+    "-o",
+    "Dir::Etc::sourceparts=/dev/null",
+    "-o",
+    "Dir::Cache::pkgcache=",
+    "-o",
+    "Dir::Cache::srcpkgcache=",
+];
+
+/// How apt's warnings say that it could not use a source, with gpgv and with sqv.
+const SOURCE_FAILURES: [&str; 3] = ["Failed to fetch", "GPG error", "signature verification"];
+
+const NAMED: &str = "Dir::Etc::sourcelist=/etc/apt/sources.list.d/quorate.sources";
+
+#[derive(Debug, Default)]
+pub struct Request {
+    pub files: Vec<PathBuf>,
+    /// Names, maybe with versions, from the apt sources.
+    pub names: Vec<String>,
+    /// Whether a held package is among them.
+    pub held: bool,
+    /// Whether apt may fetch what the files do not hold.
+    pub download: bool,
+    /// Every package that this brings, for people.
+    pub packages: Vec<String>,
+}
+
+impl Request {
+    fn arguments(&self) -> Vec<String> {
+        let mut arguments: Vec<String> = ["install", "--no-install-recommends", "--no-remove"]
+            .map(str::to_owned)
+            .into();
+        if !self.download {
+            arguments.extend(ONLY_FILES.map(str::to_owned));
+        }
+        if self.held {
+            arguments.push("--allow-change-held-packages".into());
+        }
+        arguments.push("--".into());
+        let files = self.files.iter().map(|file| file.display().to_string());
+        arguments.extend(files);
+        arguments.extend(self.names.iter().cloned());
+        arguments
+    }
+}
+
+/// Which lists are refreshed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lists {
+    /// Of the source that the cluster file names. On a closed network the host's own sources do not answer, each for many seconds.
+    Named,
+    All,
+}
+
+impl Lists {
+    fn arguments(self) -> Vec<String> {
+        let options: &[&str] = match self {
+            Lists::Named => &[
+                "-o",
+                NAMED,
+                "-o",
+                "Dir::Etc::sourceparts=/dev/null",
+                // Or the others' lists would go.
+                "-o",
+                "APT::Get::List-Cleanup=0",
+            ],
+            Lists::All => &[],
+        };
+        let words = std::iter::once(&"update").chain(options);
+        words.map(|word| (*word).to_owned()).collect()
+    }
+}
+
+/// Returns what apt said about sources that it could not use. It may say so in a warning and still succeed.
+async fn update(context: &Context, lists: Lists) -> Result<Option<String>, Problem> {
+    context.say(match lists {
+        Lists::Named => "apt: refreshing the package lists of the named source",
+        Lists::All => "apt: refreshing all package lists",
+    });
+    let output = run(context, lists.arguments(), UPDATE).await?;
+    let says = complaints(&output.stdout, &output.stderr);
+    let unusable = !output.success() || SOURCE_FAILURES.iter().any(|it| says.contains(it));
+    Ok(unusable.then_some(says))
+}
+
+/// Explains a failure by what apt said about its sources.
+fn of_source(says: &str) -> Problem {
+    let has = |marks: &[&str]| marks.iter().any(|mark| says.contains(mark));
+    let replace_key = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
+    let (cause, next) = if has(&["EXPKEYSIG", "KEYEXPIRED", "Expired on", "is not live"]) {
+        (
+            "the signing key of a package source has expired",
+            replace_key,
+        )
+    } else if has(&["NO_PUBKEY", "Missing key"]) {
+        (
+            "a package source is signed with a key that apt does not have",
+            replace_key,
+        )
+    } else {
+        (
+            "a package source does not answer or its signature does not fit its key",
+            "correct the apt source in the cluster file, or the host's own sources",
+        )
+    };
+    failed(says).because(cause).next(next)
+}
+
+fn failed(says: &str) -> Problem {
+    Problem::new("apt-failed", format!("apt-get failed: {says}")).at("apt-get")
+}
+
+/// `named`: first from the source that the cluster file names; what that does not hold, from the host's own.
+pub async fn install_from_sources(
+    context: &Context,
+    request: &Request,
+    named: bool,
+) -> Result<(), Problem> {
+    if named {
+        let unusable = update(context, Lists::Named).await?;
+        let Err(problem) = install(context, request).await else {
+            return Ok(());
+        };
+        if let Some(says) = unusable {
+            return Err(of_source(&says));
+        }
+        context.say(format!(
+            "apt: {}; looking in the host's own sources",
+            problem.what
+        ));
+    }
+    // A broken source that the packages do not come from is no reason to stop.
+    let unusable = update(context, Lists::All).await?;
+    install(context, request)
+        .await
+        .map_err(|problem| match unusable {
+            Some(says) => Problem {
+                what: format!("{} | {says}", problem.what),
+                ..of_source(&says)
+            },
+            None => problem,
+        })
+}
+
+/// Bounded by the order's time.
+pub async fn install(context: &Context, request: &Request) -> Result<(), Problem> {
+    let output = run(context, request.arguments(), context.time_left()).await?;
+    match output.success() {
+        true => Ok(()),
+        false => Err(failed(&complaints(&output.stdout, &output.stderr))),
+    }
+}
+
+/// Tries again while another apt holds a lock.
+async fn run(
+    context: &Context,
+    arguments: Vec<String>,
+    timeout: Duration,
+) -> Result<Output, Problem> {
+    let deadline = Instant::now() + LOCK_WAIT;
+    loop {
+        let output = once(context, &arguments, timeout.min(context.time_left())).await?;
+        if output.success() || !is_busy(&output.stderr) {
+            return Ok(output);
+        }
+        if Instant::now() >= deadline {
+            return Err(failed(&complaints(&output.stdout, &output.stderr)));
+        }
+        tokio::time::sleep(BUSY_RETRY).await;
+    }
+}
+
+async fn once(
+    context: &Context,
+    arguments: &[String],
+    timeout: Duration,
+) -> Result<Output, Problem> {
+    let waits = format!("DPkg::Lock::Timeout={}", LOCK_WAIT.as_secs());
+    let line = |line: &str| {
+        if let Some(line) = worth_saying(line) {
+            context.say(line);
+        }
+    };
+    Tool::new("apt-get")
+        .args(["-q", "-y", "-o", &waits])
+        .args(["-o", "Dpkg::Options::=--force-confold"])
+        .args(["-o", "Dpkg::Options::=--force-confdef"])
+        // A progress bar would fill the log.
+        .args(["-o", "Dpkg::Use-Pty=0"])
+        .args(arguments.iter().cloned())
+        .env("DEBIAN_FRONTEND", "noninteractive")
+        .env("APT_LISTCHANGES_FRONTEND", "none")
+        .env("NEEDRESTART_SUSPEND", "1")
+        .env("LC_ALL", "C.UTF-8")
+        .timeout(timeout)
+        .on_line(&line)
+        .run()
+        .await
+}
+
+fn is_busy(says: &str) -> bool {
+    says.contains("Could not get lock")
+}
+
+fn worth_saying(line: &str) -> Option<String> {
+    let verbs = ["Setting up ", "Unpacking ", "E: ", "W: "];
+    verbs
+        .iter()
+        .any(|verb| line.starts_with(verb))
+        .then(|| format!("apt: {}", line.trim_end()))
+}
+
+/// What a person needs of a failed run: its errors and the unmet dependencies, else its last lines.
+fn complaints(stdout: &str, stderr: &str) -> String {
+    let telling = |line: &&str| {
+        // The reason why a source is unusable is in a warning. The error after it only says that the source is not signed.
+        ["E: ", "dpkg: error", "Depends:", "Conflicts:"]
+            .iter()
+            .any(|mark| line.contains(mark))
+            || (line.starts_with("W: ") && SOURCE_FAILURES.iter().any(|it| line.contains(it)))
+    };
+    let lines = || stdout.lines().chain(stderr.lines()).map(str::trim);
+    let mut told: Vec<&str> = lines().filter(telling).collect();
+    if told.is_empty() {
+        told = lines().filter(|line| !line.is_empty()).collect();
+    }
+    let from = told.len().saturating_sub(8);
+    told[from..].join(" | ")
+}
+
+pub async fn hold(packages: &[String]) -> Result<(), Problem> {
+    if packages.is_empty() {
+        return Ok(());
+    }
+    Tool::new("apt-mark")
+        .args(["hold", "--"])
+        .args(packages.iter().cloned())
+        .ok()
+        .await
+        .map(|_| ())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_downloaded_unless_a_source_is_named() {
+        let files = Request {
+            files: vec!["/cache/a.deb".into()],
+            ..Request::default()
+        };
+        let no_source = "Dir::Etc::sourceparts=/dev/null".to_owned();
+        assert!(files.arguments().contains(&no_source));
+        let named = Request {
+            names: vec!["runc".into()],
+            held: true,
+            download: true,
+            ..files
+        };
+        let arguments = named.arguments();
+        assert!(!arguments.contains(&no_source));
+        assert!(arguments.contains(&"--allow-change-held-packages".to_owned()));
+        assert_eq!(arguments[arguments.len() - 2..], ["/cache/a.deb", "runc"]);
+    }
+
+    #[test]
+    fn the_named_source_is_refreshed_alone() {
+        let named = Lists::Named.arguments();
+        assert!(named.contains(&NAMED.to_owned()));
+        assert!(named.contains(&"APT::Get::List-Cleanup=0".to_owned()));
+        assert_eq!(Lists::All.arguments(), ["update"]);
+    }
+
+    #[test]
+    fn a_failure_says_what_is_unmet() {
+        let stdout = "Reading package lists...\nThe following packages have unmet dependencies:\n containerd : Depends: runc (>= 1.0) but it is not installable\n";
+        let stderr = "E: Unable to correct problems, you have held broken packages.\n";
+        let says = complaints(stdout, stderr);
+        assert!(says.starts_with("containerd : Depends: runc"), "{says}");
+        assert!(says.contains("held broken packages"), "{says}");
+        let wrong_key = "W: GPG error: http://site lab InRelease: NO_PUBKEY 0A\nE: The repository is not signed.\n";
+        let says = complaints("", wrong_key);
+        assert!(says.contains("NO_PUBKEY 0A"), "{says}");
+        assert_eq!(complaints("one\n\ntwo\n", ""), "one | two");
+    }
+
+    /// As apt 2.6 says it.
+    #[test]
+    fn another_apt_is_waited_for_and_nothing_else() {
+        let lists = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 3946 (apt-get)\n\
+            E: Unable to lock directory /var/lib/apt/lists/\n";
+        assert!(is_busy(&complaints("Reading package lists...\n", lists)));
+        let missing = "E: Unable to locate package etcd-server\n";
+        assert!(!is_busy(&complaints("", missing)));
+    }
+
+    #[test]
+    fn the_reason_for_a_bad_signature_is_kept_from_gpgv_and_sqv() {
+        const GPGV: &str = "W: GPG error: http://site lab InRelease: The following signatures";
+        const SQV: &str = "W: OpenPGP signature verification failed: http://site lab InRelease: \
+            Sub-process /usr/bin/sqv returned an error code (1), error message is:";
+        for (start, reason, cause) in [
+            (GPGV, "were invalid: EXPKEYSIG 0A Lab", "has expired"),
+            (GPGV, "couldn't be verified: NO_PUBKEY 0A", "does not have"),
+            (
+                SQV,
+                "Missing key 0A, which is needed to verify signature.",
+                "does not have",
+            ),
+            (
+                SQV,
+                "The primary key is not live  because: Expired on 2026-12-29",
+                "has expired",
+            ),
+            (SQV, "because: SHA1 is not considered secure", "signature"),
+        ] {
+            let stderr = format!(
+                "{start} {reason}\nE: The repository 'http://site lab InRelease' is not signed.\n"
+            );
+            let problem = of_source(&complaints("Reading package lists...\n", &stderr));
+            assert!(problem.what.contains(reason), "{problem}");
+            assert!(problem.cause.contains(cause), "{problem}");
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Selects the delivered packages that the required ones depend on. No other delivered package is installed.
+
+use super::installed::Installed;
+use quorate_proto::debian::relation::{self, Relation};
+use std::collections::BTreeSet;
+
+/// What a .deb file says of itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Control {
+    pub package: String,
+    pub version: String,
+    pub provides: String,
+    /// Every one must hold; each holds through one of its alternatives.
+    pub depends: Vec<Vec<Relation>>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Closure {
+    /// Names of the packages at hand that are to be installed.
+    pub packages: BTreeSet<String>,
+    /// Needed, but neither installed nor at hand.
+    pub lacking: BTreeSet<String>,
+}
+
+/// `Field: value` lines of `dpkg-deb --field`, continuation lines joined.
+pub fn parse_control(text: &str) -> Control {
+    let mut control = Control::default();
+    for (field, value) in fields(text) {
+        match field.as_str() {
+            "package" => control.package = value,
+            "version" => control.version = value,
+            "provides" => control.provides = value,
+            "depends" | "pre-depends" => control.depends.extend(relation::dependencies(&value)),
+            _ => {}
+        }
+    }
+    control
+}
+
+/// `Field: value` lines, the names in small letters.
+pub fn fields(text: &str) -> Vec<(String, String)> {
+    let mut fields: Vec<(String, String)> = Vec::new();
+    for line in text.lines() {
+        if line.starts_with([' ', '\t']) {
+            if let Some((_, value)) = fields.last_mut() {
+                value.push(' ');
+                value.push_str(line.trim());
+            }
+        } else if let Some((name, value)) = line.split_once(':') {
+            fields.push((name.to_ascii_lowercase(), value.trim().to_owned()));
+        }
+    }
+    fields
+}
+
+/// Walks from the wanted packages over their dependencies, as far as these are not installed yet.
+pub fn closure(wanted: &[String], at_hand: &[Control], installed: &Installed) -> Closure {
+    let mut result = Closure::default();
+    let mut queue: Vec<&Control> = at_hand
+        .iter()
+        .filter(|control| wanted.contains(&control.package))
+        .collect();
+    while let Some(control) = queue.pop() {
+        if !result.packages.insert(control.package.clone()) {
+            continue;
+        }
+        for alternatives in &control.depends {
+            if alternatives.iter().any(|it| installed.satisfies(it)) {
+                continue;
+            }
+            let mut order = alternatives.iter();
+            let found = order.find_map(|relation| {
+                let mut debs = at_hand.iter();
+                debs.find(|it| relation.is_satisfied_by(&it.package, &it.version, &it.provides))
+            });
+            match found {
+                Some(control) => queue.push(control),
+                None => {
+                    result
+                        .lacking
+                        .extend(alternatives.first().map(Relation::to_string));
+                }
+            }
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn deb(text: &str) -> Control {
+        parse_control(text)
+    }
+
+    fn names(set: &BTreeSet<String>) -> Vec<&str> {
+        set.iter().map(String::as_str).collect()
+    }
+
+    #[test]
+    fn reads_the_fields_of_a_package() {
+        let control = deb(
+            "Package: containerd\nVersion: 1.6.20\nProvides: cri (= 1)\n\
+             Depends: runc (>= 1.0~rc92~), libc6(>=2.34),\n python3:any | perl\nPre-Depends: init\n",
+        );
+        assert_eq!(control.package, "containerd");
+        assert_eq!(control.provides, "cri (= 1)");
+        let shown_all: Vec<Vec<String>> = control
+            .depends
+            .iter()
+            .map(|alternatives| alternatives.iter().map(Relation::to_string).collect())
+            .collect();
+        assert_eq!(
+            shown_all,
+            [
+                vec!["runc (>= 1.0~rc92~)"],
+                vec!["libc6 (>= 2.34)"],
+                vec!["python3", "perl"],
+                vec!["init"]
+            ]
+        );
+    }
+
+    #[test]
+    fn takes_only_what_the_wanted_packages_need() {
+        let at_hand = [
+            deb("Package: containerd\nVersion: 1.6.20\nDepends: runc (>= 1.0), libc6\n"),
+            deb("Package: runc\nVersion: 1.1.5\nDepends: libseccomp2 (>= 2.5)\n"),
+            deb("Package: etcd-server\nVersion: 3.4\n"),
+            deb("Package: libseccomp2\nVersion: 2.5.4\n"),
+        ];
+        let wanted = ["containerd".to_owned()];
+        let table: [(&str, &[&str], &[&str]); 4] = [
+            (
+                "libc6\t2.36\tinstall\tinstalled\t\n",
+                &["containerd", "libseccomp2", "runc"],
+                &[],
+            ),
+            (
+                "libc6\t2.36\tinstall\tinstalled\t\nrunc\t1.0.1\tinstall\tinstalled\t\n",
+                &["containerd"],
+                &[],
+            ),
+            // Installed, but older than needed.
+            (
+                "libc6\t2.36\tinstall\tinstalled\t\nrunc\t0.9\tinstall\tinstalled\t\n",
+                &["containerd", "libseccomp2", "runc"],
+                &[],
+            ),
+            ("", &["containerd", "libseccomp2", "runc"], &["libc6"]),
+        ];
+        for (installed, packages, lacking) in table {
+            let closure = closure(&wanted, &at_hand, &Installed::parse(installed));
+            assert_eq!(names(&closure.packages), packages, "{installed:?}");
+            assert_eq!(names(&closure.lacking), lacking, "{installed:?}");
+        }
+    }
+
+    #[test]
+    fn alternatives_and_virtual_packages_satisfy() {
+        let at_hand = [
+            deb("Package: kubelet\nVersion: 1\nDepends: ebtables | nftables, cni, kubelet-extra\n"),
+            deb("Package: nftables\nVersion: 1\nDepends: kubelet\n"),
+            deb("Package: plugins\nVersion: 1\nProvides: cni\n"),
+        ];
+        let closure = closure(&["kubelet".into()], &at_hand, &Installed::default());
+        assert_eq!(names(&closure.packages), ["kubelet", "nftables", "plugins"]);
+        assert_eq!(names(&closure.lacking), ["kubelet-extra"]);
+    }
+}

@@ -1,0 +1,25 @@
+//! Keeps Debian's etcd-server from starting a cluster when it is installed. A condition on its unit holds until this node has a
+//! member's configuration.
+
+use crate::host::{files, service};
+use crate::paths::Paths;
+use quorate_proto::v1::Problem;
+
+const UNIT_DROPIN: &str = "/etc/systemd/system/etcd.service.d/quorate.conf";
+const CONDITION: &str = "[Unit]\nConditionPathExists=/etc/quorate/etcd/etcd.env\n";
+
+pub fn needed(packages: &[String]) -> bool {
+    packages
+        .iter()
+        .any(|package| matches!(package.as_str(), "etcd" | "etcd-server"))
+}
+
+/// An existing drop-in is left alone: it belongs to the member's configuration, which has the condition too.
+pub async fn place(paths: &Paths) -> Result<(), Problem> {
+    let file = paths.at(UNIT_DROPIN);
+    if files::read_optional(&file)?.is_none() {
+        files::write_atomic(&file, CONDITION.as_bytes(), 0o644)?;
+    }
+    // Also when an earlier run was killed after it wrote.
+    service::daemon_reload().await
+}

@@ -1,0 +1,132 @@
+//! `quorate-agent prepare-host`, which the kubelet's unit runs before each start. Configuration files alone do not hold: other files,
+//! services and module blacklists undo them at boot. This also brings nodes up to date that an earlier release installed.
+
+use crate::context::{Artifacts, Context, Progress};
+use crate::host::{files, kernel, swap};
+use crate::kubeadm::layout::KUBELET_FLAGS;
+use crate::paths::Paths;
+use quorate_proto::v1::{ArtifactRef, Problem};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
+/// systemd's default limit for starting a unit.
+const LIMIT: Duration = Duration::from_secs(90);
+
+pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
+    if !kernel::was_prepared(&paths) {
+        return Ok(());
+    }
+    let context = Context {
+        paths,
+        order: Arc::default(),
+        material: None,
+        progress: Arc::new(Standalone),
+        artifacts: Arc::new(Standalone),
+        deadline: Instant::now() + LIMIT,
+    };
+    // A module that cannot be loaded must not keep the sysctls from being set. `quorate check` reports it.
+    let kernel = kernel::prepare(&context, &["all".to_owned()]).await;
+    match !swap::stays_off(&context.paths) && refuses_swap(&context.paths) {
+        true => kernel.and(swap::off(&context).await),
+        false => kernel,
+    }
+}
+
+/// Whether the kubelet is certain not to start with swap.
+fn refuses_swap(paths: &Paths) -> bool {
+    let read = |path| files::read_text(&paths.at(path));
+    let config = read(KUBELET_CONFIG).ok();
+    let Some(config) = config.and_then(|text| serde_saphyr::from_str::<Value>(&text).ok()) else {
+        return false;
+    };
+    let from_unit = std::env::var("KUBELET_EXTRA_ARGS");
+    let mut flags = KUBELET_FLAGS.into_iter().flat_map(read).chain(from_unit);
+    let overridden =
+        |flags: String| flags.contains("--fail-swap-on=false") || flags.contains("--config-dir");
+    config["failSwapOn"] != false && !flags.any(overridden)
+}
+
+/// Stands in for the coordinator, since this runs without an order.
+struct Standalone;
+
+impl Progress for Standalone {
+    fn line(&self, text: &str) {
+        println!("{text}");
+    }
+}
+
+impl Artifacts for Standalone {
+    fn fetch<'a>(
+        &'a self,
+        _: &'a ArtifactRef,
+    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
+        Box::pin(async {
+            Err(Problem::new(
+                "artifact-fetch",
+                "only orders fetch artifacts",
+            ))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(paths: &Paths, path: &str, text: &str) {
+        files::write_atomic(&paths.at(path), text.as_bytes(), 0o644).unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_node_of_an_earlier_release_is_repaired_and_another_host_is_left_alone() {
+        const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        write(&paths, "/proc/filesystems", "nodev\toverlay\n");
+        write(&paths, "/proc/sys/net/bridge/bridge-nf-call-iptables", "1");
+        write(&paths, FORWARDING, "0");
+        write(&paths, KUBELET_CONFIG, "kind: KubeletConfiguration\n");
+        prepare_host(paths.clone()).await.unwrap();
+        assert!(!paths.at("/etc").exists());
+        assert_eq!(files::read_text(&paths.at(FORWARDING)).unwrap(), "0");
+
+        write(&paths, "/etc/modules-load.d/quorate.conf", "");
+        write(&paths, "/etc/sysctl.d/99-quorate.conf", "");
+        prepare_host(paths.clone()).await.unwrap();
+        assert_eq!(files::read_text(&paths.at(FORWARDING)).unwrap(), "1");
+        let files = std::fs::read_dir(paths.at("/etc/sysctl.d")).unwrap();
+        let names = Vec::from_iter(files.flatten().map(|it| it.file_name()));
+        assert!(
+            names.len() == 1 && names[0] > *"99-sysctl.conf",
+            "{names:?}"
+        );
+        assert!(paths.at("/etc/systemd/system/swap.d/quorate.conf").exists());
+    }
+
+    #[test]
+    fn swap_stays_if_the_kubelet_may_tolerate_it() {
+        for (config, flags, refuses) in [
+            (None, "", false),
+            (Some("kind: KubeletConfiguration"), "", true),
+            (Some("failSwapOn: true"), "", true),
+            (Some("failSwapOn: false"), "", false),
+            (
+                Some("a: 1"),
+                "KUBELET_EXTRA_ARGS=--fail-swap-on=false",
+                false,
+            ),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let paths = Paths::under(root.path());
+            if let Some(config) = config {
+                write(&paths, KUBELET_CONFIG, config);
+            }
+            write(&paths, KUBELET_FLAGS[1], flags);
+            assert_eq!(refuses_swap(&paths), refuses, "{config:?} {flags}");
+        }
+    }
+}

@@ -1,0 +1,425 @@
+//! Applies the add-ons, and waits until their workloads have rolled out and the cluster DNS resolves a Service.
+
+mod rollouts;
+
+use crate::context::{Context, Done, Outcome};
+use crate::json::array;
+use crate::kube::api::{Api, cached};
+use crate::kube::health::dns::{self, Resolution};
+use crate::kube::health::findings::{lacks_network, no_network};
+use crate::kube::health::pod::{Pod, State};
+use crate::kube::health::quote;
+use crate::kube::health::workload::{self, Controller, Workload, items};
+use crate::kube::kubectl::kubectl;
+use crate::kubeadm::{crash_loop, ownership};
+use crate::state::markers;
+use quorate_proto::problem::{MANIFESTS_REFUSED, WARNING};
+use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
+use rollouts::{Failures, Seen};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(500);
+/// Between two attempts to apply a file.
+const RETRY: Duration = Duration::from_secs(3);
+/// How long an operator that has rolled out may take to install its kinds, serve its webhook or create a pod network.
+const OPERATOR_GRACE: Duration = Duration::from_secs(45);
+/// How long kube-proxy may take to route the DNS Service's address to a pod that already answers.
+const ROUTING_GRACE: Duration = Duration::from_secs(20);
+/// How long the cluster DNS may fail without a break while its pods run and nothing else is starting.
+const DNS_GRACE: Duration = Duration::from_secs(120);
+/// Errors of kubectl that another add-on cures by starting.
+const NOT_YET: [&str; 5] = [
+    "no matches for kind",
+    "ensure CRDs are installed",
+    "failed calling webhook",
+    "conversion webhook",
+    "(NotFound)",
+];
+/// Errors of an API server that is starting or overloaded.
+const UNAVAILABLE: [&str; 9] = [
+    "Unable to connect",
+    "connection refused",
+    "was refused",
+    "connection reset",
+    "(ServiceUnavailable)",
+    "(TooManyRequests)",
+    "(Timeout)",
+    "etcdserver:",
+    "unexpected EOF",
+];
+
+pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
+    ownership::require(context)?;
+    if markers::load(&context.paths)?.manifests == action.digest {
+        return Ok(Outcome::done());
+    }
+    let controllers = [crash_loop::CONTROLLER_MANAGER, crash_loop::SCHEDULER];
+    crash_loop::guard(context, &controllers, install(context, action)).await?;
+    markers::update(&context.paths, |marks| {
+        marks.manifests = action.digest.clone();
+    })?;
+    Ok(Outcome::done())
+}
+
+async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Problem> {
+    let end =
+        Instant::now() + Duration::from_secs(action.wait_seconds.into()).min(context.time_left());
+    let (files, addons) = parse(&action.manifests)?;
+    let mut api = Api::new(&context.paths)?;
+    workload::record_addons(&mut api, &addons).await?;
+    let mut wait = Wait {
+        context,
+        api,
+        expected_nodes: action.nodes as usize,
+        workloads: [
+            addons.as_slice(),
+            &[Workload::kube_proxy(), Workload::coredns()],
+        ]
+        .concat(),
+        addons,
+        failures: Failures::default(),
+        rolled_out: None,
+        pod_answers: None,
+        dns_fails: None,
+    };
+    let mut deferred = apply(context, &files).await?;
+    let seen = rollouts::look(&mut wait.api, &wait.workloads).await?;
+    rollouts::replace_failing(&mut wait.api, &seen).await?;
+    let mut said = String::new();
+    loop {
+        let began = Instant::now();
+        let waiting_for = match wait.look(deferred.is_some()).await {
+            Ok(waiting_for) => waiting_for,
+            Err(problem) if problem.is_permanent() => return Err(problem),
+            // The API server may be busy while other control planes join.
+            Err(problem) => Some(problem),
+        };
+        let problem = match (&deferred, waiting_for) {
+            (Some((_, refusal)), _) if wait.grace_is_over() => return Err(refusal.clone()),
+            (Some((_, refusal)), _) => refusal.clone(),
+            (None, Some(problem)) => problem,
+            (None, None) => return Ok(()),
+        };
+        if Instant::now() >= end {
+            // What had failed for good would have ended the wait before.
+            return Err(Problem {
+                code: "rollout-incomplete".to_owned(),
+                what: format!("after {} s, {}", action.wait_seconds, problem.what),
+                ..problem
+            });
+        }
+        if said != problem.what {
+            context.say(format!("waiting: {}", problem.what));
+            said = problem.what;
+        }
+        // Lists of pods grow with the cluster, and so does the pause.
+        tokio::time::sleep(POLL.max(began.elapsed()).min(RETRY)).await;
+        if let Some((rest, _)) = deferred {
+            tokio::time::sleep(RETRY).await;
+            deferred = apply(context, rest).await?;
+            if deferred.is_none() {
+                wait.rolled_out = None;
+            }
+        }
+    }
+}
+
+/// The files that hold any object, and the workloads in them.
+fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Problem> {
+    let (mut files, mut workloads) = (Vec::new(), Vec::new());
+    for manifest in manifests {
+        let documents: Vec<Value> =
+            serde_saphyr::from_multiple(&manifest.yaml).map_err(|error| {
+                Problem::new(MANIFESTS_REFUSED, format!("not YAML: {error}")).at(&manifest.name)
+            })?;
+        let objects = documents
+            .iter()
+            .flat_map(|document| match document["items"].is_array() {
+                true => items(document),
+                false => std::slice::from_ref(document),
+            });
+        let objects: Vec<&Value> = objects.filter(|it| !it.is_null()).collect();
+        files.extend((!objects.is_empty()).then_some(manifest));
+        workloads.extend(objects.into_iter().filter_map(Workload::defined_by));
+    }
+    Ok((files, workloads))
+}
+
+/// Files that are to be applied again, and why the first of them was not accepted.
+type Deferred<'a> = Option<(&'a [&'a Manifest], Problem)>;
+
+/// Applies the files in their order. One that needs an add-on that is not up yet does not hold up the later ones, because the pod network
+/// may be among them. They are applied again after it, so that the last file still wins.
+async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Deferred<'a>, Problem> {
+    let mut deferred = None;
+    for (index, file) in files.iter().enumerate() {
+        let output = kubectl(&context.paths)?
+            // The cluster file decides the fields that it names, even if an operator has written them since.
+            .args([
+                "apply",
+                "--server-side",
+                "--force-conflicts",
+                "--field-manager",
+                "quorate",
+                "-f",
+                "-",
+            ])
+            .input(file.yaml.clone())
+            .timeout(context.time_left())
+            .run()
+            .await?;
+        if output.success() {
+            context.say(format!("applied {}", file.name));
+            continue;
+        }
+        let lines: Vec<String> = output
+            .stderr
+            .lines()
+            .map(crate::host::logs::redact)
+            .collect();
+        let mentions = |signs: &[&str]| signs.iter().any(|sign| output.stderr.contains(sign));
+        let (not_yet, unavailable) = (mentions(&NOT_YET), mentions(&UNAVAILABLE));
+        let code = if unavailable && !not_yet {
+            "api-unavailable"
+        } else {
+            MANIFESTS_REFUSED
+        };
+        let problem = Problem::new(
+            code,
+            format!("the API server has not accepted {}", file.name),
+        )
+        .because(quote(&lines))
+        .next("correct the manifest and apply the cluster file again");
+        if !not_yet && !unavailable {
+            return Err(problem);
+        }
+        deferred.get_or_insert((&files[index..], problem));
+    }
+    Ok(deferred)
+}
+
+struct Wait<'a> {
+    context: &'a Context,
+    api: Api,
+    expected_nodes: usize,
+    addons: Vec<Workload>,
+    /// The add-ons, kube-proxy, CoreDNS, and a pod network that an operator has created.
+    workloads: Vec<Workload>,
+    failures: Failures,
+    /// Since when the add-ons' workloads have been complete.
+    rolled_out: Option<Instant>,
+    /// Since when a DNS pod has answered at its own address only.
+    pod_answers: Option<Instant>,
+    /// Since when every look has found DNS failing with nothing left to start.
+    dns_fails: Option<Instant>,
+}
+
+impl Wait<'_> {
+    fn grace_is_over(&self) -> bool {
+        self.rolled_out
+            .is_some_and(|it| it.elapsed() >= OPERATOR_GRACE)
+    }
+
+    /// What is still to be waited for. A permanent error ends the wait.
+    async fn look(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
+        // A look that ends early, as with an overloaded API server, restarts the grace period.
+        let dns_fails = self.dns_fails.take();
+        let seen = rollouts::look(&mut self.api, &self.workloads).await?;
+        let nodes = self
+            .api
+            .get(&cached("/api/v1/nodes"))
+            .await?
+            .unwrap_or_default();
+        let nodes_missing = items(&nodes).len() < self.expected_nodes;
+        if let Some(problem) = self
+            .failures
+            .permanent(&mut self.api, &seen, nodes_missing)
+            .await?
+        {
+            return Err(problem);
+        }
+        for (workload, rollout) in &seen {
+            // kube-proxy on a node that is down must not keep an add-on from being changed, so it is waited for only while it crashes.
+            let awaited = self.addons.contains(workload)
+                || rollout.pods.iter().any(|it| it.failure().is_some());
+            if awaited && !rollout.is_complete() {
+                if self.addons.contains(workload) {
+                    self.rolled_out = None;
+                } else if applying {
+                    continue;
+                }
+                return Ok(Some(rollout.problem(&mut self.api, workload).await));
+            }
+        }
+        self.rolled_out.get_or_insert_with(Instant::now);
+        if applying {
+            return Ok(None);
+        }
+        let problem = match dns::resolve(&mut self.api, &self.context.paths).await? {
+            Resolution::NotInstalled => return Ok(None),
+            Resolution::Resolved(sentence) => {
+                return Ok(self.finish(format!("the cluster DNS at {sentence}")));
+            }
+            Resolution::PodOnly(problem) => {
+                let since = self.pod_answers.get_or_insert_with(Instant::now);
+                return Ok(match since.elapsed() < ROUTING_GRACE {
+                    true => Some(problem),
+                    // Some replacements of kube-proxy route Service addresses for pods only.
+                    false => self.finish(format!("{WARNING}from this node, {problem}")),
+                });
+            }
+            Resolution::Failed(problem) => problem,
+        };
+        if dns_has_started(&seen, items(&nodes)) {
+            let since = dns_fails.unwrap_or_else(Instant::now);
+            if since.elapsed() >= DNS_GRACE {
+                return Err(self.with_dns_log(&seen, problem).await);
+            }
+            self.dns_fails = Some(since);
+        }
+        match lacks_network(items(&nodes)) {
+            true => self.network().await,
+            false => {
+                self.dns_pods(&seen, items(&nodes), nodes_missing, problem)
+                    .await
+            }
+        }
+    }
+
+    /// Adds the last lines of a CoreDNS pod that runs but is not ready. They say what it waits for.
+    async fn with_dns_log(&mut self, seen: &Seen, mut problem: Problem) -> Problem {
+        let pods = coredns_pods(seen).unwrap_or_default();
+        let unready = State::Running { ready: false };
+        if let Some(pod) = pods.iter().find(|it| it.state == unready) {
+            let mut lines = workload::log_lines(&mut self.api, pod, "coredns", false).await;
+            lines.push(format!(
+                "pod {} on {} runs but is not ready",
+                pod.name, pod.node
+            ));
+            problem.cause = quote(&lines);
+        }
+        problem
+    }
+
+    fn finish(&self, line: String) -> Option<Problem> {
+        self.context.say(line);
+        None
+    }
+
+    /// Waits for a pod network, unless the add-ons bring none.
+    async fn network(&mut self) -> Result<Option<Problem>, Problem> {
+        let pods = self
+            .api
+            .get(&cached("/api/v1/pods"))
+            .await?
+            .unwrap_or_default();
+        let on_host: Vec<&Value> = items(&pods)
+            .iter()
+            .filter(|it| is_addon_on_host(it))
+            .collect();
+        let plugins: Vec<Workload> = on_host.iter().filter_map(|it| network_plugin(it)).collect();
+        let may_come = !plugins.is_empty() || (!on_host.is_empty() && !self.grace_is_over());
+        for plugin in plugins {
+            if !self.workloads.contains(&plugin) {
+                self.workloads.push(plugin);
+            }
+        }
+        Ok(match may_come {
+            true => Some(
+                no_network()
+                    .because("the add-ons have not configured a CNI plugin on any node")
+                    .next("kubectl get pods --all-namespaces"),
+            ),
+            false => self.finish(format!("{WARNING}{}", no_network())),
+        })
+    }
+
+    /// Waits for CoreDNS, unless no node of the cluster file accepts its pods.
+    async fn dns_pods(
+        &mut self,
+        seen: &Seen,
+        nodes: &[Value],
+        nodes_missing: bool,
+        unresolved: Problem,
+    ) -> Result<Option<Problem>, Problem> {
+        let coredns = seen
+            .iter()
+            .find(|(it, rollout)| *it == Workload::coredns() && !rollout.is_complete());
+        let Some((workload, rollout)) = coredns else {
+            return Ok(Some(unresolved));
+        };
+        let problem = rollout.problem(&mut self.api, workload).await;
+        let unscheduled = rollout
+            .pods
+            .iter()
+            .all(|it| matches!(it.state, State::Unschedulable(_)));
+        let no_node =
+            unscheduled && !nodes_missing && !nodes.is_empty() && nodes.iter().all(repels_coredns);
+        Ok(match no_node {
+            true => self.finish(format!(
+                "{WARNING}every node has a taint that CoreDNS does not tolerate: {problem}"
+            )),
+            false => Some(problem),
+        })
+    }
+}
+
+/// `None` if the cluster has no CoreDNS.
+fn coredns_pods(seen: &Seen) -> Option<&[Pod]> {
+    let (_, rollout) = seen.iter().find(|(it, _)| *it == Workload::coredns())?;
+    Some(&rollout.pods)
+}
+
+/// Whether CoreDNS runs, and neither a pod nor the network of a node is still being set up.
+fn dns_has_started(seen: &Seen, nodes: &[Value]) -> bool {
+    let runs = |pod: &Pod| matches!(pod.state, State::Ready | State::Running { .. });
+    let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
+    coredns_pods(seen).is_none_or(|it| it.iter().any(runs))
+        && pods.all(|it| it.state != State::Creating)
+        && !nodes.chunks(1).any(lacks_network)
+}
+
+/// Whether a pod runs in the host's network, as every pod network and its operator do, and is not one of kubeadm's.
+fn is_addon_on_host(pod: &Value) -> bool {
+    let metadata = &pod["metadata"];
+    pod["spec"]["hostNetwork"] == true
+        && metadata["ownerReferences"][0]["kind"] != "Node"
+        && metadata["labels"]["k8s-app"] != "kube-proxy"
+}
+
+/// The DaemonSet of a pod that mounts the host's CNI folders.
+fn network_plugin(pod: &Value) -> Option<Workload> {
+    let mut volumes = pod["spec"]["volumes"].as_array()?.iter();
+    let mounts_cni = volumes.any(|it| {
+        it["hostPath"]["path"]
+            .as_str()
+            .is_some_and(|it| it.contains("/cni"))
+    });
+    let owner = &pod["metadata"]["ownerReferences"][0];
+    (mounts_cni && owner["kind"] == "DaemonSet").then_some(Workload {
+        kind: Controller::DaemonSet,
+        namespace: pod["metadata"]["namespace"].as_str()?.to_owned(),
+        name: owner["name"].as_str()?.to_owned(),
+    })
+}
+
+/// Whether a node has a taint that keeps CoreDNS off it, and that does not go away by itself.
+fn repels_coredns(node: &Value) -> bool {
+    let harmless = [
+        "node.kubernetes.io/not-ready",
+        "node.kubernetes.io/network-unavailable",
+        crate::kubeadm::control_plane_role::CONTROL_PLANE,
+        "CriticalAddonsOnly",
+    ];
+    let mut taints = array(&node["spec"]["taints"]).iter();
+    taints.any(|taint| {
+        let key = taint["key"].as_str().unwrap_or_default();
+        taint["effect"] != "PreferNoSchedule"
+            && !harmless.contains(&key)
+            && !key.ends_with("agent-not-ready")
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,244 @@
+//! Follows workloads while they roll out, and decides when a failing pod will not recover by itself.
+
+use crate::kube::api::{Api, cached};
+use crate::kube::health::blames_dependency;
+use crate::kube::health::pod::{Failure, Kind, Pod, State};
+use crate::kube::health::workload::{Rollout, Workload, explain, items, last_lines};
+use jiff::Timestamp;
+use quorate_proto::v1::Problem;
+use std::collections::BTreeMap;
+use std::mem::{Discriminant, discriminant};
+use std::time::{Duration, Instant};
+
+const PENDING_PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending";
+/// A running pod that is not ready this many seconds after its start is no longer expected to cure the failures of others.
+const STARTING_SECONDS: i64 = 20;
+/// Restarts after which a container that blames an unavailable service counts as looping too.
+const RESTARTS_FOR_DEPENDENCIES: u64 = 4;
+
+pub type Seen = Vec<(Workload, Rollout)>;
+
+/// The workloads with their pods. Those that do not exist are left out.
+pub async fn look(api: &mut Api, workloads: &[Workload]) -> Result<Seen, Problem> {
+    let mut seen = Vec::new();
+    for workload in workloads {
+        if let Some(mut rollout) = workload.rollout(api).await? {
+            rollout.pods = workload.pods(api, &rollout).await?;
+            seen.push((workload.clone(), rollout));
+        }
+    }
+    Ok(seen)
+}
+
+/// Deletes failing pods, so that their controllers replace them at once. The kubelet would otherwise wait up to five minutes before it
+/// tries a corrected image, and a StatefulSet or an `OnDelete` DaemonSet would never give such a pod its corrected template.
+pub async fn replace_failing(api: &mut Api, seen: &Seen) -> Result<(), Problem> {
+    for pod in seen.iter().flat_map(|(_, rollout)| &rollout.pods) {
+        if pod.failure().is_some() {
+            api.delete(&pod.path()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The failures that have been seen, by the pod's UID.
+#[derive(Default)]
+pub struct Failures(BTreeMap<String, Record>);
+
+struct Record {
+    kind: Discriminant<Kind>,
+    since: Instant,
+    /// The last attempt that failed while something else was still starting.
+    excused: Option<u64>,
+}
+
+impl Failures {
+    /// The first permanent failure among these pods. `nodes_missing`: some nodes of the cluster file have not joined yet.
+    pub async fn permanent(
+        &mut self,
+        api: &mut Api,
+        seen: &Seen,
+        nodes_missing: bool,
+    ) -> Result<Option<Problem>, Problem> {
+        let pods = || seen.iter().flat_map(|(_, rollout)| &rollout.pods);
+        self.0
+            .retain(|uid, _| pods().any(|pod| pod.uid == *uid && pod.state != State::Ready));
+        if !pods().any(|pod| pod.failure().is_some()) {
+            return Ok(None);
+        }
+        // Pods that an operator has created, such as those of a pod network.
+        let pending = api.get(&cached(PENDING_PODS)).await?.unwrap_or_default();
+        let others = items(&pending)
+            .iter()
+            .filter(|it| it["spec"]["hostNetwork"] == true);
+        let others: Vec<Pod> = others
+            .filter_map(|it| Pod::read(it, Timestamp::now()))
+            .filter(|other| !pods().any(|pod| pod.uid == other.uid))
+            .collect();
+        for (own, (_, rollout)) in seen.iter().enumerate() {
+            for pod in &rollout.pods {
+                let Some(failure) = pod.failure() else {
+                    continue;
+                };
+                let excused = may_be_cured(pod, own, seen, nodes_missing)
+                    || others
+                        .iter()
+                        .any(|it| it.node == pod.node && is_starting(it));
+                if !self.persists(pod, failure, excused, Instant::now()) {
+                    continue;
+                }
+                let lines = last_lines(api, pod, failure).await;
+                if !blames_dependency(&lines) || failure.attempt >= RESTARTS_FOR_DEPENDENCIES {
+                    return Ok(Some(explain(pod, failure, &lines)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the failure has lasted for long enough, and has happened again since it was last excused.
+    fn persists(&mut self, pod: &Pod, failure: &Failure, excused: bool, now: Instant) -> bool {
+        let first = || Record {
+            kind: discriminant(&failure.kind),
+            since: now,
+            excused: None,
+        };
+        let record = self.0.entry(pod.uid.clone()).or_insert_with(first);
+        if record.kind != discriminant(&failure.kind) {
+            *record = first();
+        }
+        let grace = Duration::from_secs(match failure.kind {
+            Kind::Crash { .. } => 10,
+            Kind::Image | Kind::Create | Kind::Mount => 30,
+            // A pod network reports errors while it starts.
+            Kind::Sandbox => 45,
+        });
+        if excused {
+            record.excused = Some(failure.attempt);
+            if failure.attempt == 0 {
+                record.since = now;
+            }
+            return false;
+        }
+        let repeated = failure.attempt == 0 || record.excused < Some(failure.attempt);
+        repeated && now.duration_since(record.since) >= grace
+    }
+}
+
+/// Whether something that is still starting may be what a failing pod lacks: its own replacement, the pod network of its node, or a
+/// controller that creates a Secret. `own` is the index of the pod's workload.
+fn may_be_cured(failing: &Pod, own: usize, seen: &Seen, nodes_missing: bool) -> bool {
+    let kind = failing.failure().map(|it| &it.kind);
+    let lacks_object = matches!(kind, Some(Kind::Mount | Kind::Create));
+    seen.iter().enumerate().any(|(index, (_, rollout))| {
+        rollout.pods.iter().any(|pod| {
+            if index == own {
+                let on_its_way = matches!(pod.state, State::Creating | State::Running { .. });
+                return pod.revision != failing.revision && on_its_way;
+            }
+            let waits_for_node = nodes_missing && matches!(pod.state, State::Unschedulable(_));
+            let matters = rollout.available == 0 || pod.node == failing.node;
+            kind != Some(&Kind::Image)
+                && matters
+                && (is_starting(pod) || (lacks_object && waits_for_node))
+        })
+    })
+}
+
+fn is_starting(pod: &Pod) -> bool {
+    match pod.state {
+        State::Creating => true,
+        State::Running { .. } => pod.age < STARTING_SECONDS,
+        State::Ready | State::Unschedulable(_) | State::Failing(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::health::fixtures::{crashing, pod, put_workload, running, waiting};
+    use crate::kube::testing::FakeApi;
+    use serde_json::Value;
+
+    fn read(container: Value) -> Pod {
+        Pod::read(&pod("a", container), Timestamp::now()).unwrap()
+    }
+
+    /// Each look is a second, a container status, and whether the failure is excused then.
+    fn persists(looks: &[(u64, Value, bool)]) -> bool {
+        let (mut failures, start) = (Failures::default(), Instant::now());
+        looks.iter().any(|(second, container, excused)| {
+            let pod = read(container.clone());
+            failures.persists(
+                &pod,
+                pod.failure().unwrap(),
+                *excused,
+                start + Duration::from_secs(*second),
+            )
+        })
+    }
+
+    #[test]
+    fn a_failure_is_permanent_once_it_lasts_with_nothing_left_to_wait_for() {
+        assert!(persists(&[
+            (0, crashing(2), false),
+            (10, crashing(2), false)
+        ]));
+        assert!(!persists(&[
+            (0, crashing(2), true),
+            (30, crashing(2), false)
+        ]));
+        assert!(persists(&[
+            (0, crashing(2), true),
+            (30, crashing(3), false)
+        ]));
+        let pull = || waiting("ImagePullBackOff");
+        assert!(!persists(&[(0, pull(), false), (20, pull(), false)]));
+        assert!(persists(&[(0, pull(), false), (30, pull(), false)]));
+    }
+
+    #[tokio::test]
+    async fn only_failing_pods_are_replaced() {
+        let (fake, workloads) = (FakeApi::start().await, [Workload::coredns()]);
+        let containers = [
+            crashing(3),
+            waiting("CreateContainerConfigError"),
+            running(60),
+        ];
+        put_workload(&fake, &workloads[0], &containers);
+        let mut api = Api::new(&fake.paths).unwrap();
+        let seen = look(&mut api, &workloads).await.unwrap();
+        let paths: Vec<String> = seen[0].1.pods.iter().map(Pod::path).collect();
+        for path in &paths {
+            fake.put(path, serde_json::json!({"metadata": {}}));
+        }
+        replace_failing(&mut api, &seen).await.unwrap();
+        let kept = paths.iter().map(|path| fake.all().contains_key(path));
+        assert_eq!(kept.collect::<Vec<_>>(), [false, false, true]);
+    }
+
+    #[tokio::test]
+    async fn a_crash_is_excused_while_a_dependency_or_a_replacement_starts() {
+        let api = FakeApi::start().await;
+        let workloads = [Workload::coredns(), Workload::kube_proxy()];
+        for (proxy, new_revision, expected) in [
+            (waiting("ContainerCreating"), false, true),
+            (running(60), false, false),
+            (running(60), true, true),
+        ] {
+            put_workload(
+                &api,
+                &workloads[0],
+                &[crashing(3), waiting("ContainerCreating")],
+            );
+            put_workload(&api, &workloads[1], &[proxy]);
+            let mut seen = look(&mut Api::new(&api.paths).unwrap(), &workloads)
+                .await
+                .unwrap();
+            if new_revision {
+                seen[0].1.pods[1].revision = "new".to_owned();
+            }
+            assert_eq!(may_be_cured(&seen[0].1.pods[0], 0, &seen, false), expected);
+        }
+    }
+}

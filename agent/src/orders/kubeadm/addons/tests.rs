@@ -1,0 +1,221 @@
+//! Tests applying add-ons against a fake API server and a fake kubectl.
+
+use super::*;
+use crate::host::fault_injection::{self, Programs};
+use crate::host::tool::Output;
+use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
+use crate::kube::testing::FakeApi;
+use crate::testing::context::{Folder, context_under};
+use serde_json::json;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+const WEBHOOK: &str = "Error from server (InternalError): failed calling webhook \"pools.example\": connection refused";
+
+fn file(yaml: &str) -> Manifest {
+    Manifest {
+        name: "x.yaml".to_owned(),
+        yaml: yaml.to_owned(),
+    }
+}
+
+/// Installs the files with a kubectl that prints these errors in turn, and then succeeds. An empty error is a success too.
+/// Returns the result, the files that kubectl was given and the progress lines.
+async fn installed(
+    api: &FakeApi,
+    files: &[&str],
+    errors: &[&'static str],
+    wait_seconds: u32,
+) -> (Result<(), Problem>, Vec<String>, String) {
+    let (context, said) = context_under(api.paths.clone(), Folder::of(&[]));
+    let applied = Rc::new(RefCell::new(Vec::new()));
+    let (inputs, mut errors) = (Rc::clone(&applied), Vec::from(errors).into_iter());
+    let play = move |words: &[&str], input: &str| {
+        assert!(words.contains(&"--force-conflicts"), "{words:?}");
+        inputs.borrow_mut().push(input.to_owned());
+        let stderr = errors.next().unwrap_or_default().to_owned();
+        Some(Output {
+            code: i32::from(!stderr.is_empty()),
+            stderr,
+            ..Output::default()
+        })
+    };
+    let programs = Programs {
+        only_reads: |_| true,
+        play: Box::new(play),
+    };
+    fault_injection::begin(programs, None);
+    let action = ApplyManifests {
+        manifests: files.iter().map(|it| file(it)).collect(),
+        wait_seconds,
+        ..ApplyManifests::default()
+    };
+    let result = install(&context, &action).await;
+    fault_injection::end();
+    (result, applied.take(), said.lines().join("\n"))
+}
+
+#[test]
+fn finds_the_workloads_and_skips_empty_files() {
+    let yaml = "
+kind: Deployment
+metadata: {name: a}
+---
+kind: List
+items:
+- {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: b, namespace: kube-system}}
+- {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, metadata: {name: c}}
+- {kind: Service, metadata: {name: d}}
+---
+";
+    let manifests = [file(yaml), file("# nothing yet\n---\n")];
+    let (files, workloads) = parse(&manifests).unwrap();
+    let names: Vec<String> = workloads.iter().map(ToString::to_string).collect();
+    assert_eq!(names, ["Deployment default/a", "DaemonSet kube-system/b"]);
+    assert_eq!(files.len(), 1);
+    assert_eq!(parse(&[file("a: [")]).unwrap_err().r#where, "x.yaml");
+}
+
+#[tokio::test]
+async fn a_file_that_meets_a_starting_webhook_is_applied_again_with_those_after_it() {
+    let api = FakeApi::start().await;
+    let files = ["kind: A", "kind: B", "kind: C"];
+    let (result, applied, _) = installed(&api, &files, &["", WEBHOOK], 30).await;
+    assert_eq!(result, Ok(()));
+    assert_eq!(
+        applied,
+        ["kind: A", "kind: B", "kind: C", "kind: B", "kind: C"]
+    );
+}
+
+#[tokio::test]
+async fn an_invalid_file_fails_at_once_and_for_good() {
+    let api = FakeApi::start().await;
+    let (result, applied, _) = installed(
+        &api,
+        &["kind: A", "kind: B"],
+        &["spec.x: Required value"],
+        30,
+    )
+    .await;
+    let problem = result.unwrap_err();
+    assert!(
+        problem.is_permanent() && problem.cause.contains("Required value"),
+        "{problem}"
+    );
+    assert_eq!(applied, ["kind: A"]);
+}
+
+#[tokio::test]
+async fn the_order_succeeds_only_when_dns_resolves() {
+    let api = FakeApi::start().await;
+    put_workload(&api, &Workload::coredns(), &[running(60)]);
+    dns::serve(&api, 2).await;
+    let problem = installed(&api, &["kind: A"], &[], 1).await.0.unwrap_err();
+    assert!(problem.cause.contains("SERVFAIL"), "{problem}");
+    dns::serve(&api, 0).await;
+    let (result, _, said) = installed(&api, &["kind: A"], &[], 1).await;
+    assert!(
+        result.is_ok() && said.contains("resolves kubernetes.default"),
+        "{said}"
+    );
+}
+
+#[tokio::test]
+async fn dns_fails_for_good_once_nothing_has_been_starting_for_the_grace_period() {
+    let api = FakeApi::start().await;
+    let (context, _said) = context_under(api.paths.clone(), Folder::of(&[]));
+    dns::serve(&api, 2).await;
+    let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=coredns&previous=false&tailLines=100&limitBytes=262144";
+    api.put(log, json!("Still waiting on: kubernetes"));
+    let mut unready = running(60);
+    unready["ready"] = json!(false);
+    let creating = || waiting("ContainerCreating");
+    for (coredns, proxy, failing_for, cause) in [
+        (running(60), running(60), DNS_GRACE, Some("SERVFAIL")),
+        (unready, running(60), DNS_GRACE, Some("Still waiting on")),
+        (running(60), running(60), Duration::ZERO, None),
+        (creating(), running(60), DNS_GRACE, None),
+        (running(60), creating(), DNS_GRACE, None),
+    ] {
+        put_workload(&api, &Workload::coredns(), &[coredns]);
+        put_workload(&api, &Workload::kube_proxy(), &[proxy]);
+        let mut wait = Wait {
+            context: &context,
+            api: Api::new(&api.paths).unwrap(),
+            expected_nodes: 0,
+            addons: Vec::new(),
+            workloads: vec![Workload::kube_proxy(), Workload::coredns()],
+            failures: Failures::default(),
+            rolled_out: None,
+            pod_answers: None,
+            dns_fails: Instant::now().checked_sub(failing_for),
+        };
+        let result = wait.look(false).await;
+        if let Some(cause) = cause {
+            let problem = result.unwrap_err();
+            assert!(
+                problem.is_permanent() && problem.cause.contains(cause),
+                "{problem}"
+            );
+        } else {
+            assert!(result.unwrap().is_some());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_crashing_coredns_fails_the_order_in_its_own_words() {
+    let api = FakeApi::start().await;
+    put_workload(&api, &Workload::coredns(), &[crashing(2)]);
+    let pod = "/api/v1/namespaces/kube-system/pods/coredns-0";
+    api.put(pod, json!({}));
+    let log = format!("{pod}/log?container=main&previous=false&tailLines=100&limitBytes=262144");
+    api.put(&log, json!("[FATAL] plugin/loop: Loop detected"));
+    let problem = installed(&api, &["kind: A"], &[], 50).await.0.unwrap_err();
+    assert!(
+        problem.is_permanent() && problem.cause.contains("plugin/loop"),
+        "{problem}"
+    );
+    assert!(
+        api.get(pod).is_null(),
+        "a pod that was failing before gets a new start"
+    );
+}
+
+#[tokio::test]
+async fn addons_without_a_pod_network_end_with_a_warning() {
+    let api = FakeApi::start().await;
+    api.put(dns::SERVICE, json!({}));
+    let ready = json!({"type": "Ready", "status": "False", "message": "container runtime network not ready: NetworkReady=false"});
+    api.put(
+        "/api/v1/nodes",
+        json!({"items": [{"status": {"conditions": [ready]}}]}),
+    );
+    let (result, _, said) = installed(&api, &["kind: A"], &[], 1).await;
+    assert!(
+        result.is_ok() && said.contains("has no pod network"),
+        "{said}"
+    );
+
+    let plugin = json!({
+        "metadata": {"namespace": "calico-system", "ownerReferences": [{"kind": "DaemonSet", "name": "calico-node"}]},
+        "spec": {"hostNetwork": true, "volumes": [{"hostPath": {"path": "/etc/cni/net.d"}}]},
+    });
+    api.put("/api/v1/pods", json!({"items": [plugin]}));
+    let problem = installed(&api, &["kind: A"], &[], 1).await.0.unwrap_err();
+    assert!(problem.what.contains("has no pod network"), "{problem}");
+}
+
+#[test]
+fn only_a_lasting_taint_means_that_no_node_can_run_coredns() {
+    for (key, expected) in [
+        ("node-role.kubernetes.io/control-plane", false),
+        ("node.kubernetes.io/not-ready", false),
+        ("node.cilium.io/agent-not-ready", false),
+        ("dedicated", true),
+    ] {
+        let node = json!({"spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}});
+        assert_eq!(repels_coredns(&node), expected, "{key}");
+    }
+}

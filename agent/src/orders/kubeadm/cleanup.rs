@@ -1,0 +1,277 @@
+//! Removes Kubernetes from a node. It never talks to the cluster and never changes etcd's membership.
+//!
+//! Only what quorate, kubeadm, the kubelet and etcd created is deleted, by name. `kubeadm reset` is not used: it empties whole
+//! directories, including the administrator's files and volumes that are still mounted.
+
+mod cni;
+mod firewall;
+mod kubelet_data;
+
+use super::control_plane::recover;
+use crate::containerd::sandboxes;
+use crate::context::Context;
+use crate::host::files;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::layout::{
+    BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET_CONF, Layout, STATIC_PODS, SUPER_ADMIN,
+};
+use crate::kubeadm::{etcd_manifest, kubelet, pending_restarts, pki, root_kubeconfig};
+use crate::state::markers;
+use quorate_proto::v1::Problem;
+
+pub async fn take_back(context: &Context) -> Result<(), Problem> {
+    if let Err(problem) = kubelet::stop().await {
+        context.say(format!("the kubelet cannot be stopped: {problem}"));
+    }
+    sandboxes::remove_all(context).await;
+    let networks = remove_files(context)?;
+    firewall::clean(context, &networks).await;
+    Ok(())
+}
+
+/// Returns the network configurations that stay.
+fn remove_files(context: &Context) -> Result<Vec<String>, Problem> {
+    let paths = &context.paths;
+    let layout = Layout::of(paths);
+    kubelet_data::remove(context)?;
+    let networks = cni::retire(context)?;
+    if is_control_plane(context)? {
+        remove_control_plane(context)?;
+    }
+    for name in [KUBELET_CONF, BOOTSTRAP_KUBELET] {
+        files::remove(&layout.kubernetes(name))?;
+    }
+    files::remove(&layout.pki().join("ca.crt"))?;
+    let backups = layout.kubernetes("tmp");
+    files::remove_entries(&backups, |name| name.starts_with("kubeadm-"))?;
+    files::remove_if_empty(&backups);
+    files::remove(&pending_restarts::place(paths))?;
+    files::remove_tree(&paths.runtime().join("kubeadm"))?;
+    Ok(networks)
+}
+
+/// On a worker, an admin.conf or etcd data was put there by the administrator.
+fn is_control_plane(context: &Context) -> Result<bool, Problem> {
+    let marks = markers::load(&context.paths)?;
+    let steps = [marks.authority, marks.init, marks.prepared, marks.finished];
+    let listed_as_worker = context.node().is_ok_and(|it| it.worker && !it.member);
+    Ok(steps.iter().any(|it| !it.is_empty()) || marks.worker.is_empty() && !listed_as_worker)
+}
+
+fn remove_control_plane(context: &Context) -> Result<(), Problem> {
+    let paths = &context.paths;
+    let layout = Layout::of(paths);
+    // The data goes before the manifest that says where it is.
+    files::remove_entries(&paths.at(&etcd_data(context)), |name| {
+        name == "member" || recover::is_copy(name)
+    })?;
+    if let Some(wal) = etcd_manifest::wal(&recover::manifest(paths).unwrap_or_default()) {
+        files::remove_entries(&paths.at(&wal), is_wal)?;
+    }
+    files::remove(&layout.member_record())?;
+    for folder in [layout.manifests(), layout.kubernetes("tmp")] {
+        files::remove_entries(&folder, |name| STATIC_PODS.contains(&name))?;
+    }
+    root_kubeconfig::remove(paths)?;
+    for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
+        files::remove(&layout.kubernetes(name))?;
+    }
+    pki::remove(&layout)
+}
+
+/// etcd names the segments of its write-ahead log by two hexadecimal numbers, and allocates the next one under a temporary name.
+fn is_wal(name: &str) -> bool {
+    let is_number = |text: &str| text.len() == 16 && u64::from_str_radix(text, 16).is_ok();
+    let stem = name.trim_end_matches(".broken").strip_suffix(".wal");
+    stem.is_some_and(|stem| stem.split('-').all(is_number)) || matches!(name, "0.tmp" | "1.tmp")
+}
+
+/// The data directory of etcd's static pod, or the configured one if there is no pod yet.
+fn etcd_data(context: &Context) -> String {
+    let manifest = recover::manifest(&context.paths);
+    let in_use = manifest.and_then(|text| etcd_manifest::data(&text)).ok();
+    let configured = || {
+        let config = Config::build(context.cluster().ok()?, context.node().ok()?).ok()?;
+        Some(config.etcd_data().to_owned())
+    };
+    let folder = in_use.or_else(configured);
+    folder.unwrap_or_else(|| ETCD_DATA.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::files::testing::{bind, in_mount_namespace, touch};
+    use crate::paths::Paths;
+    use crate::testing::context::{Folder, context_under};
+    use std::fs::{self, File};
+    use std::time::{Duration, SystemTime};
+
+    const OF_EVERY_NODE: [&str; 8] = [
+        "/etc/kubernetes/pki/ca.crt",
+        "/etc/kubernetes/kubelet.conf",
+        "/etc/kubernetes/tmp/kubeadm-kubelet-config123/config.yaml",
+        "/var/lib/kubelet/config.yaml",
+        "/var/lib/kubelet/cpu_manager_state",
+        "/var/lib/kubelet/pki/kubelet-client-2026-11-20-23-50-48.pem",
+        "/var/lib/kubelet/pods/a/etc-hosts",
+        "/etc/cni/net.d/10-calico.conflist",
+    ];
+    const OF_A_CONTROL_PLANE: [&str; 9] = [
+        "/etc/kubernetes/admin.conf",
+        "/etc/kubernetes/manifests/kube-apiserver.yaml",
+        "/etc/kubernetes/tmp/kube-scheduler.yaml",
+        "/etc/kubernetes/pki/sa.key",
+        "/etc/kubernetes/pki/etcd/peer.key",
+        "/etc/kubernetes/pki/.quorate-next.apiserver.key",
+        "/var/lib/etcd/member/snap/db",
+        "/var/lib/etcd/before-01JD0000000000000000000001/member/snap/db",
+        "/var/lib/etcd/before-01JD0000000000000000000002-part/member/snap/db",
+    ];
+    const OF_THE_ADMINISTRATOR: [&str; 14] = [
+        "/etc/kubernetes/audit-policy.yaml",
+        "/etc/kubernetes/pki/oidc-ca.pem",
+        "/etc/kubernetes/pki/etcd/backup-client.crt",
+        "/etc/kubernetes/manifests/kube-vip.yaml",
+        "/etc/kubernetes/tmp/notes",
+        "/etc/cni/net.d/87-podman.conflist",
+        "/var/lib/cni/networks/podman/10.88.0.2",
+        "/var/lib/etcd/lost+found/#12",
+        "/var/lib/etcd/before-upgrade/db",
+        "/var/lib/etcd/default/member/snap/db",
+        "/var/lib/kubelet/config.json",
+        "/var/lib/kubelet/pki/registry-ca.pem",
+        "/var/lib/kubelet/seccomp/audit.json",
+        "/root/.kube/config",
+    ];
+
+    fn create(paths: &Paths, lists: &[&[&str]]) {
+        for file in lists.concat() {
+            touch(&paths.at(file));
+        }
+    }
+
+    /// Resets twice, and returns those of the files that still exist.
+    fn survivors<'a>(paths: &Paths, lists: &[&[&'a str]]) -> Vec<&'a str> {
+        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+        for _ in 0..2 {
+            remove_files(&context).unwrap();
+        }
+        let mut all = lists.concat();
+        all.retain(|file| paths.at(file).exists());
+        all
+    }
+
+    const ALL: [&[&str]; 3] = [&OF_EVERY_NODE, &OF_A_CONTROL_PLANE, &OF_THE_ADMINISTRATOR];
+
+    #[test]
+    fn a_control_plane_keeps_the_administrators_files() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        create(&paths, &ALL);
+        assert_eq!(survivors(&paths, &ALL), OF_THE_ADMINISTRATOR);
+    }
+
+    #[test]
+    fn directories_may_be_mount_points() {
+        in_mount_namespace(|root| {
+            let paths = Paths::under(root);
+            for (disk, folder) in [
+                ("a", "/var/lib/etcd"),
+                ("b", "/var/lib/kubelet"),
+                ("c", "/etc/kubernetes/pki"),
+                ("d", "/etc/kubernetes/manifests"),
+            ] {
+                fs::create_dir(root.join(disk)).unwrap();
+                bind(&root.join(disk), &paths.at(folder));
+            }
+            create(&paths, &ALL);
+            assert_eq!(survivors(&paths, &ALL), OF_THE_ADMINISTRATOR);
+        });
+    }
+
+    #[test]
+    fn a_worker_keeps_files_that_only_look_like_a_control_planes() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        markers::update(&paths, |marks| marks.worker = "digest".into()).unwrap();
+        create(&paths, &ALL);
+        assert_eq!(survivors(&paths, &ALL), ALL[1..].concat());
+    }
+
+    #[test]
+    fn only_the_data_directory_of_the_pod_is_cleared() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        let data = ["/srv/etcd/member/snap/db", "/var/lib/etcd/member/snap/db"];
+        create(&paths, &[&data]);
+        let text = etcd_manifest::SAMPLE.replace("/var/lib/etcd", "/srv/etcd");
+        files::write_atomic(&Layout::of(&paths).etcd_manifest(), text.as_bytes(), 0o600).unwrap();
+        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+        remove_files(&context).unwrap();
+        assert_eq!(data.map(|file| paths.at(file).exists()), [false, true]);
+    }
+
+    #[test]
+    fn a_network_is_retired_only_if_it_was_written_after_the_join() {
+        let leases = [
+            "/var/lib/cni/networks/pods/10.244.1.2",
+            "/var/lib/cni/results/pods-0a1b-eth0",
+        ];
+        let others = ["/var/lib/cni/results/pods-two-0a1b-eth0"];
+        for (name, before_join, expected) in [
+            ("10-flannel.conflist", false, None),
+            ("10-flannel.conflist", true, Some("10-flannel.conflist")),
+            ("10-own.conflist", true, Some("10-own.conflist")),
+            (
+                "10-own.conflist",
+                false,
+                Some("10-own.conflist.quorate-removed"),
+            ),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let paths = Paths::under(root.path());
+            let later = ["/etc/kubernetes/pki/ca.crt", "/etc/cni/net.d/99-mine.conf"];
+            create(&paths, &[&later, &leases, &others]);
+            let folder = paths.at("/etc/cni/net.d");
+            fs::write(folder.join(name), r#"{"name": "pods"}"#).unwrap();
+            if before_join {
+                let earlier = SystemTime::now() - Duration::from_secs(60);
+                let file = File::open(folder.join(name)).unwrap();
+                file.set_modified(earlier).unwrap();
+            }
+            let left = survivors(&paths, &[&leases, &others]);
+            assert_eq!(left.len(), if before_join { 3 } else { 1 }, "{name}");
+            let expected: Vec<&str> = expected.into_iter().chain(["99-mine.conf"]).collect();
+            assert_eq!(files::entries(&folder).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_separate_write_ahead_log_is_removed_where_the_pod_keeps_it() {
+        let logs = [
+            "/srv/disk/wal/0000000000000000-000000000000001f.wal",
+            "/srv/disk/wal/0.tmp",
+        ];
+        let others = [
+            "/srv/disk/wal/mine.wal",
+            "/fast/wal/0000000000000000-0000000000000000.wal",
+        ];
+        for (mounted_at, kept) in [("/fast", 2), ("/elsewhere", 4)] {
+            let root = tempfile::tempdir().unwrap();
+            let paths = Paths::under(root.path());
+            create(&paths, &[&others, &logs]);
+            let text = etcd_manifest::SAMPLE.replace("--name=n2", "--wal-dir=/fast/wal");
+            let volume = serde_json::json!({"name": "wal", "hostPath": {"path": "/srv/disk"}});
+            let mount = serde_json::json!({"name": "wal", "mountPath": mounted_at});
+            let text = etcd_manifest::with_volume(&text, &volume, &mount)
+                .unwrap()
+                .unwrap();
+            files::write_atomic(&Layout::of(&paths).etcd_manifest(), text.as_bytes(), 0o600)
+                .unwrap();
+            let left = survivors(&paths, &[&others, &logs]);
+            assert_eq!(left.len(), kept, "{mounted_at}");
+            assert!(left.starts_with(&others), "{left:?}");
+        }
+    }
+}

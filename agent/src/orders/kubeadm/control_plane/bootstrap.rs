@@ -1,0 +1,207 @@
+//! Creates the objects that `kubeadm init` puts into a new cluster.
+//!
+//! It calls the API server at this node's own address, because the endpoint may not work yet.
+
+use crate::context::Context;
+use crate::host::files;
+use crate::kube::api::{self, Api};
+use crate::kube::kubeconfig::{Kubeconfig, with_server};
+use crate::kube::objects::{cluster_info, kube_proxy};
+use crate::kubeadm::bootstrap_token::Token;
+use crate::kubeadm::command::phase;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::layout::{Layout, SUPER_ADMIN};
+use crate::kubeadm::user_settings::Documents;
+use crate::kubeadm::wait;
+use crate::net::http::authority;
+use quorate_proto::kubeadm::API_PORT;
+use quorate_proto::v1::Problem;
+use serde_json::{Value, json};
+
+pub async fn run(context: &Context, config: &Config) -> Result<(), Problem> {
+    if calls_itself(config.version()) {
+        return objects(context, config).await;
+    }
+    point_admins(context, &local_url(context)?)?;
+    objects(context, config).await?;
+    let endpoint = endpoint_url(context)?;
+    correct_cluster_info(context, &endpoint).await?;
+    point_admins(context, &endpoint)
+}
+
+/// None of them depends on another but for the Node, which some wait for.
+async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
+    let token = Token::random();
+    let text = config.for_cluster_objects(&token.full());
+    // The first of them also lets the administrator's certificate in, which the others and we then use.
+    phase(context, &["bootstrap-token", "--skip-token-print"], &text).await?;
+    let node = async {
+        wait::registered(context).await?;
+        phase(context, &["upload-config", "all"], &text).await
+    };
+    tokio::try_join!(node, addons(context, &text))?;
+    if !config.has_user_tokens() {
+        Api::new(&context.paths)?
+            .delete(&token.secret_path())
+            .await?;
+    }
+    Ok(())
+}
+
+async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
+    if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
+        phase(context, &["addon", addon], config).await?;
+    }
+    request_cpu_for_kube_proxy(context).await
+}
+
+pub async fn request_cpu_for_kube_proxy(context: &Context) -> Result<(), Problem> {
+    let mut api = Api::new(&context.paths)?;
+    let made = api.get(kube_proxy::DAEMON_SET).await?;
+    if let Some(patch) = made.as_ref().and_then(kube_proxy::request_patch) {
+        api.merge(kube_proxy::DAEMON_SET, &patch).await?;
+    }
+    Ok(())
+}
+
+/// `kubeadm init` skips the phases of disabled add-ons, but the phases themselves install them regardless.
+fn addon_phase(documents: &Documents) -> Option<&'static str> {
+    let disabled =
+        |addon| documents.field("ClusterConfiguration", &[addon, "disabled"]) == Some(&json!(true));
+    match (disabled("dns"), disabled("proxy")) {
+        (false, false) => Some("all"),
+        (false, true) => Some("coredns"),
+        (true, false) => Some("kube-proxy"),
+        (true, true) => None,
+    }
+}
+
+/// Whether this kubeadm's init calls the API server beside it; older ones call it through the endpoint.
+fn calls_itself(version: &str) -> bool {
+    let mut numbers = version
+        .trim_start_matches('v')
+        .split(['.', '-', '+'])
+        .map(str::parse::<u32>);
+    let mut next = || numbers.next().and_then(Result::ok).unwrap_or(0);
+    match (next(), next(), next()) {
+        (0, ..) | (1, ..=32, _) => false,
+        (1, 33, patch) => patch >= 12,
+        (1, 34, patch) => patch >= 8,
+        (1, 35, patch) => patch >= 5,
+        (1, 36, patch) => patch >= 1,
+        (1.., ..) => true,
+    }
+}
+
+fn local_url(context: &Context) -> Result<String, Problem> {
+    let (host, port) = api::local_endpoint(&context.paths)?;
+    Ok(format!("https://{}", authority(&host, port)))
+}
+
+fn endpoint_url(context: &Context) -> Result<String, Problem> {
+    match &context.cluster()?.endpoint {
+        Some(endpoint) => {
+            let port = u16::try_from(endpoint.port).unwrap_or(API_PORT);
+            Ok(format!("https://{}", authority(&endpoint.host, port)))
+        }
+        None => local_url(context),
+    }
+}
+
+/// Where the administrators' files lead; a run that was cut short is put right by the next.
+fn point_admins(context: &Context, url: &str) -> Result<(), Problem> {
+    let layout = Layout::of(&context.paths);
+    for name in ["admin.conf", SUPER_ADMIN] {
+        let file = layout.kubernetes(name);
+        if Kubeconfig::read(&file)?.server != url {
+            let text = files::read_text(&file)?;
+            files::write_atomic(&file, with_server(&text, url).as_bytes(), 0o600)?;
+        }
+    }
+    Ok(())
+}
+
+/// kubeadm copied the administrator's server into it.
+async fn correct_cluster_info(context: &Context, url: &str) -> Result<(), Problem> {
+    let mut api = Api::new(&context.paths)?;
+    let info = api.get(cluster_info::PATH).await?.unwrap_or_default();
+    let patch = cluster_info_patch(&info, url);
+    api.merge(cluster_info::PATH, &patch).await?;
+    Ok(())
+}
+
+/// Signatures are over the text, and are made anew for a text without them.
+fn cluster_info_patch(info: &Value, url: &str) -> Value {
+    let empty = serde_json::Map::new();
+    let data = info["data"].as_object().unwrap_or(&empty);
+    let mut changes: serde_json::Map<String, Value> = data
+        .keys()
+        .filter(|key| key.starts_with("jws-kubeconfig-"))
+        .map(|key| (key.clone(), Value::Null))
+        .collect();
+    let text = info["data"]["kubeconfig"].as_str().unwrap_or_default();
+    changes.insert("kubeconfig".to_owned(), json!(with_server(text, url)));
+    json!({"data": changes})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn knows_which_kubeadm_calls_the_api_server_beside_it() {
+        for (version, expected) in [
+            ("v1.31.13", false),
+            ("v1.32.12", false),
+            ("v1.33.11", false),
+            ("v1.33.12", true),
+            ("v1.33.13", true),
+            ("v1.34.7", false),
+            ("v1.34.8", true),
+            ("v1.35.4", false),
+            ("v1.35.5", true),
+            ("v1.36.0", false),
+            ("v1.36.1", true),
+            ("v1.37.0-rc.0", true),
+            ("v2.0.0", true),
+            ("", false),
+        ] {
+            assert_eq!(calls_itself(version), expected, "{version}");
+        }
+    }
+
+    #[test]
+    fn a_corrected_cluster_info_is_signed_anew() {
+        let info = json!({"data": {
+            "kubeconfig": "clusters:\n- cluster:\n    server: https://10.0.0.1:6443\n",
+            "jws-kubeconfig-abcdef": "signature",
+        }});
+        assert_eq!(
+            cluster_info_patch(&info, "https://lb:6443"),
+            json!({"data": {
+                "kubeconfig": "clusters:\n- cluster:\n    server: https://lb:6443\n",
+                "jws-kubeconfig-abcdef": null,
+            }})
+        );
+    }
+
+    #[test]
+    fn disabled_addons_are_not_installed() {
+        for (settings, expected) in [
+            ("dns: {disabled: false}", Some("all")),
+            ("proxy: {disabled: true}", Some("coredns")),
+            ("dns: {disabled: true}", Some("kube-proxy")),
+            ("dns: {disabled: true}, proxy: {disabled: true}", None),
+        ] {
+            let cluster = quorate_proto::v1::ClusterConfig {
+                kubeadm_documents: vec![format!("{{kind: ClusterConfiguration, {settings}}}")],
+                ..Default::default()
+            };
+            assert_eq!(
+                addon_phase(&Documents::of(&cluster).unwrap()),
+                expected,
+                "{settings}"
+            );
+        }
+    }
+}

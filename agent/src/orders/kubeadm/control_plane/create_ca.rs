@@ -1,0 +1,29 @@
+//! Creates the CAs of a new cluster and the certificates of its bootstrap node.
+
+use super::{images, reconfigure};
+use crate::context::{Context, Done, Outcome};
+use crate::kubeadm::config::Config;
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::{ownership, pki};
+use crate::state::markers;
+use quorate_proto::v1::CreateAuthority;
+
+pub async fn run(context: &Context, action: &CreateAuthority) -> Done {
+    let layout = Layout::of(&context.paths);
+    ownership::claim(context)?;
+    let present = pki::shared(&layout)?;
+    let done = markers::load(&context.paths)?.authority == action.digest;
+    // A running control plane keeps its certificates: changing them is an order of its own.
+    if present.is_none() || !(done || layout.etcd_manifest().exists()) {
+        let config = Config::build(context.cluster()?, context.node()?)?;
+        tokio::try_join!(
+            pki::make(context, &config, present.as_ref()),
+            images::complete(context, &config)
+        )?;
+        reconfigure::record(context, &config)?;
+    }
+    markers::update(&context.paths, |marks| {
+        marks.authority = action.digest.clone();
+    })?;
+    Ok(Outcome::done())
+}

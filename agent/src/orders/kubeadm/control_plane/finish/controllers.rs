@@ -1,0 +1,103 @@
+//! Waits until the controller manager and the scheduler of this node have started. Their pods turn ready only with the first probe, ten
+//! seconds later, so the programs are asked directly.
+
+use crate::context::Context;
+use crate::host::files;
+use crate::kube::api::Api;
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::static_pod::Component;
+use crate::kubeadm::user_settings::Documents;
+use crate::kubeadm::{crash_loop, wait};
+use crate::net::tls_probe;
+use quorate_proto::v1::Problem;
+use serde_json::Value;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+const HANDSHAKE: Duration = Duration::from_secs(2);
+/// The controller manager creates it once all of its controllers have been initialized.
+const DEFAULT_ACCOUNT: &str = "/api/v1/namespaces/default/serviceaccounts/default";
+/// Three runs of the controller manager, each of which waits for the lease of the one before.
+const CONTROLLERS_WITHIN: Duration = Duration::from_secs(90);
+
+pub async fn started(context: &Context) -> Result<(), Problem> {
+    let pods = Component::ALL.map(Component::name);
+    for component in Component::ALL {
+        let manifest = Layout::of(&context.paths)
+            .manifests()
+            .join(format!("{}.yaml", component.name()));
+        let Some(address) = address(component, &files::read_text(&manifest)?) else {
+            continue;
+        };
+        let serves = async || {
+            tls_probe::look(address, "localhost", HANDSHAKE)
+                .await
+                .map(drop)
+        };
+        wait::until_started(context, component.name(), &pods, serves).await?;
+    }
+    // Some wrong settings end the controller manager only after it has become the leader. Its default settings are not worth the wait.
+    let documents = Documents::of(context.cluster()?)?;
+    if documents
+        .field("ClusterConfiguration", &["controllerManager"])
+        .is_none()
+    {
+        return Ok(());
+    }
+    let mut api = Api::new(&context.paths)?;
+    let works = wait::until(context, "the controllers", CONTROLLERS_WITHIN, async || {
+        let account = api.get(DEFAULT_ACCOUNT).await?;
+        account.ok_or_else(|| Problem::new("not-ready", "there is no default service account"))
+    });
+    match crash_loop::guard(context, &pods, works).await {
+        Err(problem) if problem.is_permanent() => Err(problem),
+        // The settings may have turned that controller off.
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Where the component serves its health endpoint. `None` if its manifest turns that off or cannot be understood.
+fn address(component: Component, manifest: &str) -> Option<SocketAddr> {
+    let pod: Value = serde_saphyr::from_str(manifest).ok()?;
+    let command = pod["spec"]["containers"][0]["command"].as_array()?;
+    let flag = |name: &str| {
+        command
+            .iter()
+            .rev()
+            .find_map(|it| it.as_str()?.strip_prefix(name))
+    };
+    let port = match (flag("--secure-port="), component) {
+        (Some(port), _) => port.parse().ok().filter(|port| *port != 0)?,
+        (None, Component::ControllerManager) => 10257,
+        (None, Component::Scheduler) => 10259,
+    };
+    let ip = match flag("--bind-address=")?.parse().ok()? {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        ip @ (IpAddr::V4(_) | IpAddr::V6(_)) => ip,
+    };
+    Some(SocketAddr::new(ip, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_follows_the_flags() {
+        for (flags, expected) in [
+            ("--bind-address=127.0.0.1", Some("127.0.0.1:10259")),
+            (
+                "--bind-address=0.0.0.0, --secure-port=9000",
+                Some("127.0.0.1:9000"),
+            ),
+            ("'--bind-address=::'", Some("[::1]:10259")),
+            ("--bind-address=127.0.0.1, --secure-port=0", None),
+        ] {
+            let manifest =
+                format!("spec: {{containers: [{{command: [kube-scheduler, {flags}]}}]}}");
+            let found = address(Component::Scheduler, &manifest).map(|it| it.to_string());
+            assert_eq!(found.as_deref(), expected, "{flags}");
+        }
+    }
+}

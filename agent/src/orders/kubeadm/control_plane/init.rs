@@ -1,0 +1,48 @@
+//! Bootstraps a cluster of one control plane on the node that holds the CAs. It returns as soon as etcd serves, so that the next member
+//! catches up while the API server starts. [`super::finish`] does the rest.
+
+use super::reconfigure::{self, Role};
+use super::{etcd_member, finish};
+use crate::context::{Context, Done, Outcome};
+use crate::host::files;
+use crate::kubeadm::command::phase;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::{etcd_data_guard, kubelet, ownership};
+use crate::state::markers;
+use quorate_proto::v1::{Init, Problem};
+
+pub async fn run(context: &Context, action: &Init) -> Done {
+    ownership::require(context)?;
+    let layout = Layout::of(&context.paths);
+    // A cluster is formed once: other settings of a running one are not this order's business.
+    if !markers::load(&context.paths)?.init.is_empty() && layout.etcd_manifest().exists() {
+        return Ok(Outcome::done());
+    }
+    let config = Config::build(context.cluster()?, context.node()?)?;
+    if !reconfigure::is_current(context, &config)? {
+        reconfigure::serving_certificates(context, &config, Role::Bootstrap).await?;
+    }
+    start(context, &config).await?;
+    reconfigure::record(context, &config)?;
+    etcd_member::healthy(context, &config).await?;
+    if !action.until_etcd {
+        finish::first(context, &config).await?;
+    }
+    markers::update(&context.paths, |marks| marks.init = action.digest.clone())?;
+    Ok(Outcome::done())
+}
+
+/// Everything that the kubelet needs, then the kubelet, once.
+async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
+    let text = config.for_init();
+    files::make_folder(&Layout::of(&context.paths).manifests(), 0o700)?;
+    kubelet::kubeconfigs(context, config, true).await?;
+    let of_etcd = etcd_data_guard::keep(context, config)?.for_init();
+    tokio::try_join!(
+        phase(context, &["etcd", "local"], &of_etcd),
+        phase(context, &["control-plane", "apiserver"], &text),
+        kubelet::start(context, config),
+    )?;
+    files::flush(&Layout::of(&context.paths).manifests())
+}

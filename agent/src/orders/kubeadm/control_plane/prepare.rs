@@ -1,0 +1,40 @@
+//! Prepares a control plane's join before etcd's membership changes: certificates, kubeconfigs, images and a running kubelet. It writes
+//! no static pods.
+
+use super::{images, reconfigure};
+use crate::context::{Context, Done, Outcome};
+use crate::host::files;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::layout::{Layout, SUPER_ADMIN};
+use crate::kubeadm::{kubelet, ownership, pki};
+use crate::state::markers;
+use quorate_proto::v1::PrepareMember;
+
+pub async fn run(context: &Context, action: &PrepareMember) -> Done {
+    let layout = Layout::of(&context.paths);
+    ownership::claim(context)?;
+    let done = markers::load(&context.paths)?.prepared == action.digest;
+    // A member that has been started is past this step, and its certificates are in use.
+    if !done && !layout.etcd_manifest().exists() {
+        let config = Config::build(context.cluster()?, context.node()?)?;
+        let shared = pki::received(&context.material()?.files)?;
+        // Those of another try may be signed by other authorities.
+        for name in crate::kubeadm::layout::KUBECONFIGS
+            .iter()
+            .chain([&SUPER_ADMIN])
+        {
+            files::remove(&layout.kubernetes(name))?;
+        }
+        tokio::try_join!(
+            pki::make(context, &config, Some(&shared)),
+            images::pull(context, &config)
+        )?;
+        kubelet::kubeconfigs(context, &config, false).await?;
+        kubelet::start(context, &config).await?;
+        reconfigure::record(context, &config)?;
+    }
+    markers::update(&context.paths, |marks| {
+        marks.prepared = action.digest.clone();
+    })?;
+    Ok(Outcome::done())
+}

@@ -1,0 +1,192 @@
+//! Recreates kube-proxy's pods on some nodes, because it reads its kubeconfig only at startup. An annotation in the pod template
+//! records the endpoint.
+
+use super::required;
+use crate::context::{Context, Done, Outcome};
+use crate::kube::api::{Api, cached};
+use crate::kube::endpoint::text;
+use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, Pod};
+use crate::kubeadm::ownership;
+use crate::kubeadm::wait::until;
+use quorate_proto::v1::{Problem, RestartKubeProxy};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The controller notices a changed template within a moment, unless no controller manager leads.
+const NOTICED_WITHIN: Duration = Duration::from_secs(60);
+const POD: &str = "/api/v1/namespaces/kube-system/pods";
+/// kube-proxy ends as soon as it is told to, and its rules stay in the kernel. So the next pod need not wait until the kubelet has tidied up
+/// after this one and told so, which takes seconds.
+const AT_ONCE: &str = "gracePeriodSeconds=0";
+
+pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
+    ownership::require(context)?;
+    let wanted = text(&required(order.endpoint.as_ref())?);
+    let mut api = Api::new(&context.paths)?;
+    let Some(present) = api.get(DAEMON_SET).await? else {
+        context.say("this cluster has no kube-proxy");
+        return Ok(Outcome::done());
+    };
+    if kube_proxy::template(&present) != wanted {
+        let patch = kube_proxy::template_patch(&wanted);
+        api.merge(DAEMON_SET, &patch).await?;
+    }
+    noticed(context, &mut api, &wanted).await?;
+    let strays = match order.strays.is_empty() {
+        true => BTreeSet::new(),
+        false => on(&api.get(PODS).await?.unwrap_or_default(), &order.strays),
+    };
+    let wanted = Wanted {
+        endpoint: wanted,
+        strays,
+    };
+    replaced(context, &mut api, &wanted, &order.nodes).await?;
+    Ok(Outcome::done())
+}
+
+/// What tells a new pod from an old one.
+struct Wanted {
+    endpoint: String,
+    /// Pods that say that they were started for it, and have read another address since: a container that ends starts again in its pod. By
+    /// name, as whatever takes their place is new.
+    strays: BTreeSet<String>,
+}
+
+impl Wanted {
+    fn is(&self, pod: &Pod) -> bool {
+        pod.endpoint == self.endpoint && !self.strays.contains(&pod.name)
+    }
+}
+
+/// The names of the pods on these nodes.
+fn on(list: &Value, nodes: &[String]) -> BTreeSet<String> {
+    let pods = kube_proxy::pods(list).into_iter();
+    let there = pods.filter(|pod| nodes.contains(&pod.node));
+    there.map(|pod| pod.name).collect()
+}
+
+/// Until the controller works by the new template: from the old one it would make pods of the old kind.
+async fn noticed(context: &Context, api: &mut Api, wanted: &str) -> Result<(), Problem> {
+    until(
+        context,
+        "the controller of kube-proxy",
+        NOTICED_WITHIN,
+        async || {
+            let present = api.get(&cached(DAEMON_SET)).await?.unwrap_or_default();
+            let seen = present["status"]["observedGeneration"].as_i64();
+            let current = present["metadata"]["generation"].as_i64();
+            match kube_proxy::template(&present) == wanted && seen >= current {
+                true => Ok(()),
+                false => Err(Problem::new(
+                    "daemon-set-unnoticed",
+                    "kube-proxy's new template is not noticed: no kube-controller-manager leads",
+                )
+                .at(DAEMON_SET)),
+            }
+        },
+    )
+    .await
+}
+
+async fn replaced(
+    context: &Context,
+    api: &mut Api,
+    wanted: &Wanted,
+    nodes: &[String],
+) -> Result<(), Problem> {
+    let mut deleted: BTreeSet<String> = BTreeSet::new();
+    until(context, "kube-proxy", context.time_left(), async || {
+        let list = api.get(&cached(PODS)).await?.unwrap_or_default();
+        let (old, waiting) = judge(&list, wanted, nodes);
+        // Side by side: each is several writes, and takes a second in a busy cluster.
+        let mut deleting = JoinSet::new();
+        for pod in old.into_iter().filter(|pod| !deleted.contains(&pod.name)) {
+            context.say(format!("kube-proxy on {} starts anew", pod.node));
+            let (mut api, path) = (
+                Api::new(&context.paths)?,
+                format!("{POD}/{}?{AT_ONCE}", pod.name),
+            );
+            deleting.spawn(async move { api.delete(&path).await.map(|_| pod.name) });
+        }
+        for name in deleting.join_all().await {
+            deleted.insert(name?);
+        }
+        match waiting.is_empty() {
+            true => Ok(()),
+            false => Err(Problem::new(
+                "kube-proxy-not-ready",
+                format!(
+                    "no ready kube-proxy with this configuration on {}",
+                    waiting.join(", ")
+                ),
+            )),
+        }
+    })
+    .await
+}
+
+/// Pods to delete, and nodes without a ready one of the new kind. Those that end already are among them: the controller begins with one of
+/// its own accord when the template changes, and gives it time.
+fn judge(list: &Value, wanted: &Wanted, nodes: &[String]) -> (Vec<Pod>, Vec<String>) {
+    let pods = kube_proxy::pods(list);
+    let ready = kube_proxy::ready_by_node(
+        &pods
+            .iter()
+            .filter(|pod| wanted.is(pod))
+            .cloned()
+            .collect::<Vec<_>>(),
+    );
+    let waiting = nodes.iter().filter(|node| !ready.contains_key(*node));
+    let waiting = waiting.cloned().collect();
+    let old = pods
+        .into_iter()
+        .filter(|pod| nodes.contains(&pod.node) && !wanted.is(pod))
+        .collect();
+    (old, waiting)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn which_pods_go_and_which_nodes_wait() {
+        let pod = |name: &str, node: &str, endpoint: &str, ready: &str, ending: bool| {
+            json!({
+                "metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint},
+                    "deletionTimestamp": ending.then_some("2026-11-21T00:00:00Z")},
+                "spec": {"nodeName": node},
+                "status": {"conditions": [{"type": "Ready", "status": ready}]},
+            })
+        };
+        let list = json!({"items": [
+            pod("old", "n1", "a:1", "True", false),
+            pod("ending", "n2", "a:1", "True", true),
+            pod("new", "n2", "b:1", "True", false),
+            pod("starting", "n3", "b:1", "False", false),
+            pod("elsewhere", "n4", "a:1", "True", false),
+        ]});
+        let nodes = ["n1", "n2", "n3", "n5"].map(str::to_owned);
+        for (strays, expected, waits) in [
+            (vec![], vec!["old", "ending"], vec!["n1", "n3", "n5"]),
+            (
+                vec!["n2"],
+                vec!["old", "ending", "new"],
+                vec!["n1", "n2", "n3", "n5"],
+            ),
+        ] {
+            let strays: Vec<String> = strays.into_iter().map(str::to_owned).collect();
+            let wanted = Wanted {
+                endpoint: "b:1".into(),
+                strays: on(&list, &strays),
+            };
+            let (old, waiting) = judge(&list, &wanted, &nodes);
+            let old: Vec<&str> = old.iter().map(|pod| pod.name.as_str()).collect();
+            assert_eq!(old, expected);
+            assert_eq!(waiting, waits);
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Orders that run on a control plane and change the Node object or the pods of any node.
+
+pub mod drain;
+mod labels;
+pub mod object;
+pub mod out_of_service;
+#[cfg(test)]
+mod tests;

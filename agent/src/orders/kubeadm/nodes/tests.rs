@@ -1,0 +1,85 @@
+//! Tests draining and deleting a node against a fake API server. Each order is delivered twice.
+
+use super::{drain, object};
+use crate::kube::objects::nodes;
+use crate::kube::testing::FakeApi;
+use crate::state::markers;
+use crate::testing::context::on_control_plane;
+use quorate_proto::v1::{DeleteNode, DrainNode};
+use serde_json::json;
+
+const NODE: &str = "cp3";
+
+#[tokio::test]
+async fn a_node_is_deleted_and_its_labels_forgotten() {
+    let api = FakeApi::start().await;
+    markers::update(&api.paths, |marks| {
+        marks.cluster_id = "c".into();
+        for name in [NODE, "w1"] {
+            marks.configured_nodes.insert(name.into(), "digest".into());
+        }
+    })
+    .unwrap();
+    api.put(&nodes::node_path(NODE), json!({"metadata": {"name": NODE}}));
+    let order = DeleteNode {
+        name: NODE.into(),
+        unwritten_only: false,
+    };
+    for _ in 0..2 {
+        object::delete(&on_control_plane(&api), &order)
+            .await
+            .unwrap();
+        assert!(api.get(&nodes::node_path(NODE)).is_null());
+        let marks = markers::load(&api.paths).unwrap();
+        let left: Vec<&String> = marks.configured_nodes.keys().collect();
+        assert_eq!(left, ["w1"]);
+    }
+}
+
+/// A Node that is nobody's goes; one that a kubelet has written meanwhile stays.
+#[tokio::test]
+async fn only_a_node_that_no_kubelet_wrote_is_deleted_as_such() {
+    let api = FakeApi::start().await;
+    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    let path = nodes::node_path(NODE);
+    let order = DeleteNode {
+        name: NODE.into(),
+        unwritten_only: true,
+    };
+    let info = |version: &str| json!({"nodeInfo": {"kubeletVersion": version}});
+    api.put(
+        &path,
+        json!({"metadata": {"name": NODE, "uid": "1"}, "status": info("v1.33.13")}),
+    );
+    let refused = object::delete(&on_control_plane(&api), &order).await.err();
+    let code = refused.map(|problem| problem.code);
+    assert_eq!(code.as_deref(), Some("node-written"));
+    assert!(!api.get(&path).is_null());
+    api.put(
+        &path,
+        json!({"metadata": {"name": NODE, "uid": "1"}, "status": info("")}),
+    );
+    for _ in 0..2 {
+        object::delete(&on_control_plane(&api), &order)
+            .await
+            .unwrap();
+        assert!(api.get(&path).is_null());
+    }
+}
+
+/// It never registered, or an earlier delivery came further than its result did.
+#[tokio::test]
+async fn a_node_that_is_not_there_is_drained_already() {
+    let api = FakeApi::start().await;
+    let order = DrainNode {
+        name: NODE.into(),
+        within_seconds: 1,
+    };
+    let foreign = drain::run(&on_control_plane(&api), &order).await.err();
+    let code = foreign.map(|problem| problem.code);
+    assert_eq!(code.as_deref(), Some("not-prepared"), "not of the cluster");
+    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    for _ in 0..2 {
+        drain::run(&on_control_plane(&api), &order).await.unwrap();
+    }
+}

@@ -1,0 +1,49 @@
+//! Prepares the local member to stop before its removal: checks that the others keep a quorum, and transfers leadership.
+
+use super::Via;
+use super::remove::{healthy_of, keeps_quorum};
+use quorate_proto::etcd::Member;
+use quorate_proto::v1::Problem;
+
+/// Fails unless the others are a quorum now: the order was decided on reports, and a voter may have died since its last one.
+pub(crate) async fn require_quorum_of_others(via: &Via) -> Result<(), Problem> {
+    let status = via.client.status().await?;
+    // It is part of no quorum.
+    if status.leader == 0 || status.is_learner {
+        return Ok(());
+    }
+    let header = status.header.unwrap_or_default();
+    let others = other_voters(via, header.member_id).await?;
+    let healthy = healthy_of(via, &others, header.cluster_id).await.len();
+    let voters = others.len() + 1;
+    if keeps_quorum(voters, healthy) {
+        return Ok(());
+    }
+    let what = format!("without this member {healthy} of {voters} voters would be left");
+    Err(Problem::new("quorum-would-be-lost", what)
+        .because("another one does not answer from here")
+        .next("quorate check"))
+}
+
+/// Hands the local member's leadership to the one of the others that is furthest, if it leads.
+pub(crate) async fn give_up_leadership(via: &Via) -> Result<(), Problem> {
+    let status = via.client.status().await?;
+    let header = status.header.unwrap_or_default();
+    if status.leader != header.member_id {
+        return Ok(());
+    }
+    let others = other_voters(via, header.member_id).await?;
+    let healthy = healthy_of(via, &others, header.cluster_id).await;
+    match healthy.iter().max_by_key(|(_, applied)| *applied) {
+        Some((heir, _)) => via.client.move_leader(*heir).await.map_err(Problem::from),
+        None => Err(Problem::new("no-heir", "no other member could lead")
+            .because("none of them answers from here")
+            .next("quorate check")),
+    }
+}
+
+async fn other_voters(via: &Via, own: u64) -> Result<Vec<Member>, Problem> {
+    let mut members = via.members().await?;
+    members.retain(|member| !member.is_learner && member.id != own);
+    Ok(members)
+}

@@ -1,0 +1,30 @@
+//! Stops and starts HAProxy without changing its configuration.
+
+use crate::context::Context;
+use crate::haproxy::UNIT;
+use crate::host::service;
+use crate::state::markers;
+use quorate_proto::v1::Problem;
+
+pub async fn stop(context: &Context) -> Result<(), Problem> {
+    if is_ours(context)? {
+        context.say("stopping HAProxy");
+        service::stop_and_disable(UNIT).await?;
+    }
+    Ok(())
+}
+
+pub async fn start(context: &Context) -> Result<(), Problem> {
+    if is_ours(context)? {
+        context.say("starting HAProxy");
+        service::enable(UNIT).await?;
+        service::reset_failed(UNIT).await?;
+        service::start(UNIT).await?;
+    }
+    Ok(())
+}
+
+/// Without our configuration, whatever runs there is not ours.
+pub fn is_ours(context: &Context) -> Result<bool, Problem> {
+    Ok(!markers::load(&context.paths)?.load_balancer.is_empty())
+}

@@ -1,0 +1,109 @@
+//! Checks the firewall rules for incoming packets. To other nodes, a rule that rejects looks like a closed port.
+
+use crate::findings::{ok, warning};
+use crate::host::tool::Tool;
+use crate::json::array;
+use quorate_proto::v1::{Finding, Problem};
+use serde_json::Value;
+use std::time::Duration;
+
+/// Some thousand rules, on a busy machine.
+const LIST: Duration = Duration::from_secs(10);
+
+/// The kernel's rules as nft tells them; none if there is no nft.
+pub async fn rules() -> Option<Value> {
+    let list = Tool::new("nft").args(["--json", "list", "ruleset"]);
+    let listed = list.timeout(LIST).ok().await.ok()?;
+    serde_json::from_str(&listed.stdout).ok()
+}
+
+pub fn judge(rules: Option<&Value>) -> Finding {
+    const NAME: &str = "PacketFilter";
+    let closed: Vec<String> = rules.map(closed).unwrap_or_default();
+    if closed.is_empty() {
+        return ok(NAME, "incoming packets are let in");
+    }
+    let chains = closed.join(", ");
+    warning(
+        NAME,
+        Problem::new(
+            "packet-filter",
+            format!("incoming packets are let in by rules only: {chains}"),
+        )
+        .at("nft list ruleset")
+        .because("what no rule names is dropped or rejected, also if it comes from the cluster's nodes and pods")
+        .next("let in what the other nodes and the pods' network send, if that is not done"),
+    )
+}
+
+/// Chains of incoming packets that let nothing in which no rule has let in.
+fn closed(rules: &Value) -> Vec<String> {
+    let items = || array(&rules["nftables"]).iter();
+    let input = items()
+        .map(|item| &item["chain"])
+        .filter(|chain| chain["hook"] == "input");
+    let ends = |chain: &&Value| {
+        let of_chain = |rule: &&Value| {
+            let same = |field: &str, name: &str| rule[field] == chain[name];
+            same("family", "family") && same("table", "table") && same("chain", "name")
+        };
+        let mut rules = items().map(|item| &item["rule"]).filter(of_chain);
+        chain["policy"] == "drop" || rules.any(takes_all)
+    };
+    let name = |chain: &Value| {
+        let part = |field: &str| chain[field].as_str().unwrap_or_default().to_owned();
+        [part("family"), part("table"), part("name")].join(" ")
+    };
+    input.filter(ends).map(name).collect()
+}
+
+/// A rule without a condition that drops or rejects.
+fn takes_all(rule: &Value) -> bool {
+    let names = array(&rule["expr"]).iter().filter_map(Value::as_object);
+    let names: Vec<&str> = names.flat_map(|it| it.keys()).map(String::as_str).collect();
+    let ends = |name: &&str| ["drop", "reject"].contains(name);
+    let plain = |name: &&str| ends(name) || ["counter", "log"].contains(name);
+    names.iter().any(ends) && names.iter().all(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::Severity::{Ok as Good, Warning};
+    use serde_json::json;
+
+    fn chain(hook: &str, policy: &str) -> Value {
+        json!({"chain": {"family": "inet", "table": "filter", "name": "in", "hook": hook, "policy": policy}})
+    }
+
+    fn rule(table: &str, expr: Value) -> Value {
+        json!({"rule": {"family": "inet", "table": table, "chain": "in", "expr": expr}})
+    }
+
+    #[test]
+    fn only_what_lets_nothing_else_in_is_worth_a_word() {
+        let ssh = json!([{"match": {"right": 22}}, {"accept": null}]);
+        let one = json!([{"match": {"right": "10.0.0.66"}}, {"drop": null}]);
+        let rest = json!([{"counter": {"packets": 0}}, {"reject": {"type": "icmpx"}}]);
+        for (items, expected) in [
+            (vec![], Good),
+            (
+                vec![chain("input", "accept"), rule("filter", ssh.clone())],
+                Good,
+            ),
+            (vec![chain("input", "accept"), rule("filter", one)], Good),
+            (vec![chain("forward", "drop")], Good),
+            (vec![chain("input", "drop"), rule("filter", ssh)], Warning),
+            (
+                vec![chain("input", "accept"), rule("filter", rest.clone())],
+                Warning,
+            ),
+            (vec![chain("input", "accept"), rule("other", rest)], Good),
+        ] {
+            let rules = json!({"nftables": items});
+            assert_eq!(judge(Some(&rules)).severity(), expected, "{rules}");
+        }
+        assert_eq!(judge(None).severity(), Good);
+        assert_eq!(judge(Some(&json!("x"))).severity(), Good);
+    }
+}

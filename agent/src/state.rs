@@ -1,0 +1,8 @@
+//! What the agent stores on disk, and reads again after a restart.
+
+pub mod fence;
+pub mod identity;
+pub mod journal;
+pub mod markers;
+pub mod order_id;
+pub mod snapshot_store;

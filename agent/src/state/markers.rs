@@ -1,0 +1,117 @@
+//! Completion markers record the steps that this node has finished, each with the digest of its input. Every report carries them, so
+//! the coordinator decides from the state of the nodes and not from its own memory.
+
+use crate::host::files;
+use crate::paths::Paths;
+use quorate_proto::v1::{Marks, Problem};
+
+pub fn load(paths: &Paths) -> Result<Marks, Problem> {
+    let file = paths.marks();
+    match files::read_optional(&file)? {
+        None => Ok(Marks::default()),
+        Some(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
+            Problem::new(
+                "marks-unreadable",
+                format!("cannot parse the node's marks: {error}"),
+            )
+            .at(file.display().to_string())
+            .next("remove the file; finished steps are then run again, which is safe")
+        }),
+    }
+}
+
+/// Read, change, write durably; one after the other, as orders write side by side in the daemon and in a unit.
+pub fn update(paths: &Paths, change: impl FnOnce(&mut Marks)) -> Result<(), Problem> {
+    let _alone = files::lock(&paths.state().join("marks.lock"))?;
+    let mut marks = load(paths)?;
+    change(&mut marks);
+    let bytes = serde_json::to_vec_pretty(&marks)
+        .map_err(|error| Problem::new("marks-unwritable", error.to_string()))?;
+    files::write_atomic(&paths.marks(), &bytes, 0o600)
+}
+
+/// A member that is about to start with nothing has yet to be finished, also if it was a member before.
+pub fn begins_anew(paths: &Paths) -> Result<(), Problem> {
+    match load(paths)?.finished.is_empty() {
+        true => Ok(()),
+        false => update(paths, |marks| marks.finished.clear()),
+    }
+}
+
+/// What was installed is still installed, and the load balancer is a role of its own.
+pub fn forget_cluster(marks: &mut Marks) {
+    *marks = Marks {
+        preflight: std::mem::take(&mut marks.preflight),
+        install: std::mem::take(&mut marks.install),
+        load_balancer: std::mem::take(&mut marks.load_balancer),
+        ..Marks::default()
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_was_a_member_before_is_to_be_finished_again() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        begins_anew(&paths).unwrap();
+        assert!(!paths.marks().exists(), "nothing to write");
+        update(&paths, |marks| {
+            (marks.prepared, marks.finished) = ("p".into(), "f".into());
+        })
+        .unwrap();
+        begins_anew(&paths).unwrap();
+        let marks = load(&paths).unwrap();
+        assert_eq!((&*marks.prepared, &*marks.finished), ("p", ""));
+    }
+
+    #[test]
+    fn what_several_write_at_once_is_all_there() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = Paths::under(root.path());
+        std::thread::scope(|scope| {
+            for writer in 0..4 {
+                let paths = &paths;
+                scope.spawn(move || {
+                    for number in 0..5 {
+                        let node = format!("{writer}-{number}");
+                        let add = |marks: &mut Marks| {
+                            marks.configured_nodes.insert(node, String::new());
+                        };
+                        update(paths, add).unwrap();
+                    }
+                });
+            }
+        });
+        assert_eq!(load(&paths).unwrap().configured_nodes.len(), 20);
+    }
+
+    #[test]
+    fn forgets_the_cluster_and_keeps_what_is_installed() {
+        let mut marks = Marks {
+            cluster_id: "c".to_owned(),
+            preflight: "p".to_owned(),
+            install: "i".to_owned(),
+            authority: "a".to_owned(),
+            init: "n".to_owned(),
+            prepared: "r".to_owned(),
+            finished: "f".to_owned(),
+            worker: "w".to_owned(),
+            load_balancer: "l".to_owned(),
+            manifests: "m".to_owned(),
+            configured_nodes: [("n".to_owned(), "d".to_owned())].into(),
+            stopped: "c".to_owned(),
+            images: "a".to_owned(),
+        };
+        forget_cluster(&mut marks);
+        let expected = Marks {
+            preflight: "p".to_owned(),
+            install: "i".to_owned(),
+            load_balancer: "l".to_owned(),
+            ..Marks::default()
+        };
+        assert_eq!(marks, expected);
+    }
+}
