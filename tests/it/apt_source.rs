@@ -1,4 +1,4 @@
-//! Packages from the apt source that the cluster file names: no artifacts, no mirror of Debian's.
+//! Installs packages from the apt source in the cluster file, without artifacts or a Debian mirror.
 
 use crate::formation::{FORM, held_voters};
 use crate::{load, uninstall};
@@ -9,10 +9,10 @@ use quorate_tests::product::{Fleet, file};
 
 const KEY: &str = "site.asc";
 
-/// The lone member that comes of it is also what clients are tried on, and what quorate is uninstalled from.
+/// The resulting one-member cluster is also used to test the load clients and uninstallation.
 #[test]
 fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
-    // Clients are to notice nothing here until a member is killed.
+    // Runs alone, because no request may fail until a member is killed.
     let lab = Lab::open()?;
     let debs = lab.debs(&["etcd-server", "etcd-client"])?;
     let source = AptSource::serve(&lab, &debs)?;
@@ -30,7 +30,7 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     }
     .text();
 
-    // A source that somebody else signed is not taken, and the reason is apt's own.
+    // A source signed with another key is rejected, and the error quotes apt.
     fleet.write_file(KEY, &another_key()?)?;
     let output = fleet.try_apply(&text, FORM)?;
     let said = format!("{}{}", output.stdout, output.stderr);
@@ -45,7 +45,10 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     fleet.apply(&text, FORM)?;
     held_voters(n1, &["n1"])?;
     let policy = n1.ok(["apt-cache", "policy", "etcd-server"])?;
-    ensure!(policy.contains(&source.uri), "from elsewhere: {policy}");
+    ensure!(
+        policy.contains(&source.uri),
+        "installed from another source: {policy}"
+    );
     let held = n1.ok(["apt-mark", "showhold"])?;
     ensure!(held.contains("etcd-server"), "not held: {held}");
     load::clients_notice_a_wrong_name_and_a_dead_member(&fleet)?;

@@ -1,4 +1,4 @@
-//! Kubernetes from a source such as pkgs.k8s.io, as most machines have it, and all else from the machines' own.
+//! Installs Kubernetes from a source like pkgs.k8s.io, and all other packages from the machines' own sources.
 
 use crate::formation::says_nothing_to_do;
 use crate::kubernetes::{FORM, all_ready};
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 const KEY: &str = "kubernetes.asc";
 const PACKAGES: [&str; 3] = ["kubeadm", "kubectl", "kubelet"];
-/// It ends as soon as it finds no configuration.
-const FAILS: Duration = Duration::from_secs(20);
+/// The kubelet exits as soon as it finds no configuration.
+const KUBELET_EXIT: Duration = Duration::from_secs(20);
 
 #[test]
 #[ignore = "runs in tests/run full"]
@@ -26,9 +26,9 @@ fn kubernetes_comes_from_its_own_source() -> Result<()> {
     // No registry can be reached.
     kubernetes::add_parts(&fleet, &["images"])?;
     for node in &fleet.nodes {
-        name_debian(node, &debian)?;
+        add_debian_source(node, &debian)?;
     }
-    follow_the_guide(fleet.node("w1")?, &upstream, &debs.version)?;
+    install_as_upstream_documents(fleet.node("w1")?, &upstream, &debs.version)?;
 
     fleet.write_file(KEY, &upstream.key)?;
     let mut text = kubernetes::file(&fleet, "prod", &["n1"], &["w1"], None)?;
@@ -44,16 +44,16 @@ fn kubernetes_comes_from_its_own_source() -> Result<()> {
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
-/// Where the machine has Debian's packages from.
-fn name_debian(host: &Host, debian: &AptSource) -> Result<()> {
+/// Configures the machine's source of Debian packages.
+fn add_debian_source(host: &Host, debian: &AptSource) -> Result<()> {
     const KEY: &str = "/etc/apt/keyrings/debian.asc";
     host.write(KEY, &debian.key, 0o644)?;
     let line = format!("deb [signed-by={KEY}] {} lab main\n", debian.uri);
     host.write("/etc/apt/sources.list", line, 0o644)
 }
 
-/// Kubernetes' own, for a machine that is to join. Its kubelet starts again and again, as nobody has told it yet what to do.
-fn follow_the_guide(host: &Host, upstream: &AptSource, version: &str) -> Result<()> {
+/// Follows the Kubernetes installation guide. The kubelet then restarts in a loop, because it has no configuration yet.
+fn install_as_upstream_documents(host: &Host, upstream: &AptSource, version: &str) -> Result<()> {
     const KEY: &str = "/etc/apt/keyrings/kubernetes-apt-keyring.asc";
     host.write(KEY, &upstream.key, 0o644)?;
     let line = format!("deb [signed-by={KEY}] {} /\n", upstream.uri);
@@ -64,13 +64,13 @@ fn follow_the_guide(host: &Host, upstream: &AptSource, version: &str) -> Result<
     host.ok(&install)?;
     host.ok(["apt-mark", "hold"].iter().chain(&PACKAGES))?;
     host.ok(["systemctl", "enable", "--now", "kubelet"])?;
-    eventually(FAILS, "a kubelet without a configuration to end", || {
+    eventually(KUBELET_EXIT, "the unconfigured kubelet to exit", || {
         let state = host.ok(["systemctl", "show", "--property=SubState", "kubelet"])?;
         Ok((state.trim() == "SubState=auto-restart").then_some(()))
     })
 }
 
-/// In the cluster's version, though there is a later one, and held.
+/// The packages are held at the cluster's version, although the source has a later one.
 fn runs_the_packages(node: &Host, version: &str) -> Result<()> {
     let held = node.ok(["apt-mark", "showhold"])?;
     for package in PACKAGES {
@@ -82,6 +82,6 @@ fn runs_the_packages(node: &Host, version: &str) -> Result<()> {
     }
     let program = node.ok(["sh", "-c", "readlink /proc/$(pidof kubelet)/exe"])?;
     ensure!(program.trim() == "/usr/bin/kubelet", "{node}: {program}");
-    // A source that is named twice with different keys would end every apt on the machine.
+    // apt fails on a source that is listed twice with different keys.
     node.ok(["apt-get", "-q", "update"]).map(drop)
 }

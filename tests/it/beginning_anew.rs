@@ -1,14 +1,14 @@
-//! A first file that was wrong, and a cluster that is torn down and formed anew of the same machines.
+//! Correcting a wrong first cluster file, and forgetting a cluster and forming it again on the same machines.
 
 use crate::formation::{FORM, held_voters};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::Host;
 use quorate_tests::product::{Fleet, etcd};
 
-/// An address that no machine has: preflight says so. The file can be corrected.
+/// Preflight rejects an address that no machine has, and the file can then be corrected.
 pub fn a_wrong_file_is_refused(fleet: &Fleet, text: &str, members: &[&Host]) -> Result<()> {
     let wrong = text.replace(&format!("\"{}\"", members[1].ip()), "\"10.99.99.99\"");
-    ensure!(wrong != text, "nothing to get wrong in {text}");
+    ensure!(wrong != text, "the address was not found in {text}");
     let output = fleet.try_apply(&wrong, FORM)?;
     let said = format!("{}{}", output.stdout, output.stderr);
     ensure!(output.status == 1, "ended with {}: {said}", output.status);
@@ -19,7 +19,7 @@ pub fn a_wrong_file_is_refused(fleet: &Fleet, text: &str, members: &[&Host]) -> 
     Ok(())
 }
 
-/// On the cluster that was formed from this file.
+/// Requires a cluster that was formed from `text`.
 pub fn given_up_and_formed_anew(
     fleet: &Fleet,
     text: &str,
@@ -35,7 +35,7 @@ pub fn given_up_and_formed_anew(
     Ok(())
 }
 
-/// Nothing of the cluster is left, neither there nor here.
+/// Nothing of the cluster remains on the nodes or on the coordinator.
 fn forget(fleet: &Fleet, members: &[&Host]) -> Result<()> {
     let command = ["cluster", "forget", "prod", "--reset", "--yes"];
     let output = fleet.quorate_output(&command, FORM)?;
@@ -47,7 +47,7 @@ fn forget(fleet: &Fleet, members: &[&Host]) -> Result<()> {
     let balancer = fleet
         .node("lb")?
         .run(["systemctl", "is-active", "haproxy"])?;
-    ensure!(!balancer.success(), "the load balancer runs on");
+    ensure!(!balancer.success(), "the load balancer is still running");
     let status = fleet.json(&["status"])?;
     ensure!(
         status["clusters"].as_array().is_none_or(Vec::is_empty),

@@ -1,4 +1,4 @@
-//! One component after the other fails to start. Each time `apply` has to say why, and the correction has to go through.
+//! Components fail to start, one after another. Each time `apply` must explain why, and the correction must succeed.
 
 use crate::diagnosis::{check, cluster_configuration};
 use crate::kubernetes::{FORM, all_ready};
@@ -55,7 +55,7 @@ const STEPS: [Step; 9] = [
     ("form without DNS and kube-proxy", form_without_addons),
     ("a kubelet that does not start", crashing_kubelet),
     ("add-ons that do not start", failing_addons),
-    ("add-ons with an operator's habits", demanding_addons),
+    ("add-ons that behave like an operator", operator_like_addons),
     ("a control plane that lacks a file", missing_audit_policy),
     ("restore a full database", full_database),
     ("form again after Calico", form_again),
@@ -172,7 +172,7 @@ fn failing_addons(fleet: &Fleet) -> Result<()> {
 }
 
 /// Another field manager takes over a field, as Calico's operator does.
-fn demanding_addons(fleet: &Fleet) -> Result<()> {
+fn operator_like_addons(fleet: &Fleet) -> Result<()> {
     let (n1, text) = (fleet.node("n1")?, file(fleet, &["n1"], &["w1"], "")?);
     let addon = format!("{POOL}---\n{}", daemon_set(BUSYBOX, "sleep 9999"));
     fleet.write_file("addon.yaml", &addon)?;

@@ -1,4 +1,4 @@
-//! Certificates that are renewed and get other names while clients call, on members of an etcd cluster.
+//! Renews certificates and changes their SANs on an etcd cluster under load.
 
 use crate::formation::{FORM, hosts};
 use crate::rotation::{ANSWERED, CLUSTER, MEMBERS, SOME};
@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 
 const NAME: &str = "api.lab";
 
-/// Serial numbers by node and kind, of what can be renewed. All of it is well.
+/// Serial numbers of the renewable certificates, by node and path. Fails unless all certificates are ok.
 pub fn serials(fleet: &Fleet, cluster: &str) -> Result<BTreeMap<(String, String), String>> {
     let shown = fleet.json(&["certificates", cluster])?;
     let all = shown["certificates"].as_array().context("none")?;
@@ -32,7 +32,7 @@ pub fn serials(fleet: &Fleet, cluster: &str) -> Result<BTreeMap<(String, String)
     Ok(serials)
 }
 
-/// Every one of them is another one now.
+/// Checks that every serial number has changed.
 pub fn all_new(
     before: &BTreeMap<(String, String), String>,
     after: &BTreeMap<(String, String), String>,
@@ -41,7 +41,7 @@ pub fn all_new(
         let now = after
             .get(place)
             .with_context(|| format!("{place:?} is gone"))?;
-        ensure!(now != serial, "{place:?} is the old one");
+        ensure!(now != serial, "{place:?} was not renewed");
     }
     Ok(())
 }
@@ -61,47 +61,47 @@ pub fn change(fleet: &Fleet, words: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn serve(fleet: &Fleet, access: &Access, name: &str, wanted: bool) -> Result<()> {
+fn ensure_san(fleet: &Fleet, access: &Access, name: &str, wanted: bool) -> Result<()> {
     for member in hosts(fleet, &MEMBERS)? {
         let at = SocketAddr::from((member.ip(), 2379));
         ensure!(
             serves_as(&fleet.lab, access, at, name)? == wanted,
-            "{member} and {name}: not {wanted}"
+            "{member} serves {name}: expected {wanted}"
         );
     }
     Ok(())
 }
 
-/// What is left of a life of half an hour: less than the third at which certificates renew themselves, and enough for a machine that is
-/// busy, as clients would notice its end.
-const LEFT: Duration = Duration::from_secs(540);
-const LIFE: Duration = Duration::from_secs(1800);
-/// Three reports at rest, and the renewal.
-const BY_ITSELF: Duration = Duration::from_secs(120);
+/// The remaining lifetime. It is less than the third of `LIFETIME` at which renewal starts, but long enough that the
+/// certificate does not expire on a busy machine.
+const REMAINING: Duration = Duration::from_secs(540);
+const LIFETIME: Duration = Duration::from_secs(1800);
+/// Three idle report intervals, plus the renewal.
+const AUTO_RENEWAL: Duration = Duration::from_secs(120);
 const PKI: &str = "/etc/quorate/etcd/pki";
 
-/// From now on the member serves a certificate that ends in minutes. Returns its serial number.
-fn nearly_ended(member: &Host) -> Result<String> {
+/// Installs a serving certificate that expires in minutes, and returns its serial number.
+fn install_expiring_certificate(member: &Host) -> Result<String> {
     let text = |file: &str| member.read_text(&format!("{PKI}/{file}"));
     let authority = Authority::load(&text("ca.crt")?, &text("ca.key")?)?.of_cluster();
     let (certificate, key) = (text("server.crt")?, text("server.key")?);
     let names = inspect_pem(&certificate)?.remove(0).names;
-    let begun = SystemTime::now() + LEFT - LIFE;
-    let short = authority.reissue(&certificate, &key, &names, LIFE, begun)?;
-    // Its key stays, so that no handshake meets halves that do not fit.
+    let begun = SystemTime::now() + REMAINING - LIFETIME;
+    let short = authority.reissue(&certificate, &key, &names, LIFETIME, begun)?;
+    // The key is kept, so that no handshake sees a mismatched pair.
     let path = format!("{PKI}/server.crt");
     member.write(&path, short.issued.cert_pem, 0o644)?;
     Ok(short.issued.serial)
 }
 
-/// Nobody asks for it; members whose certificates have time keep them.
-fn renewed_by_itself(fleet: &Fleet) -> Result<()> {
+/// Only the member with the expiring certificate is renewed, without a command.
+fn renews_automatically(fleet: &Fleet) -> Result<()> {
     let before = serials(fleet, CLUSTER)?;
-    let short = nearly_ended(fleet.node("n2")?)?;
+    let short = install_expiring_certificate(fleet.node("n2")?)?;
     let place = ("n2".to_owned(), format!("{PKI}/server.crt"));
     let old = before.get(&place).context("no such certificate")?;
-    let what = "the certificate to be renewed by itself";
-    let after = eventually(BY_ITSELF, what, || {
+    let what = "the certificate to be renewed automatically";
+    let after = eventually(AUTO_RENEWAL, what, || {
         let now = serials(fleet, CLUSTER)?;
         let serial = now.get(&place).context("it is gone")?;
         ensure!(serial != old && serial != &short, "it is {serial}");
@@ -114,7 +114,7 @@ fn renewed_by_itself(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// On three members behind this endpoint.
+/// Requires three members behind the endpoint `one`.
 pub fn change_while_clients_call(fleet: &Fleet, access: &Access, one: &Target) -> Result<()> {
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(one))?;
 
@@ -127,30 +127,30 @@ pub fn change_while_clients_call(fleet: &Fleet, access: &Access, one: &Target) -
     all_new(&before, &serials(fleet, CLUSTER)?)?;
     load.answered(SOME, ANSWERED)?;
 
-    serve(fleet, access, NAME, false)?;
+    ensure_san(fleet, access, NAME, false)?;
     change(fleet, &["set-names", "--add", NAME])?;
-    serve(fleet, access, NAME, true)?;
+    ensure_san(fleet, access, NAME, true)?;
     change(fleet, &["set-names", "--drop", NAME])?;
-    serve(fleet, access, NAME, false)?;
+    ensure_san(fleet, access, NAME, false)?;
     endpoint::wait_in_line(fleet, CLUSTER, one)?;
 
-    renewed_by_itself(fleet)?;
+    renews_automatically(fleet)?;
     load.answered(SOME, ANSWERED)?;
 
     let counts = load.finish()?;
     println!("{counts}");
     unharmed(&counts, SOME)?;
 
-    // A stray: somebody restored an old copy, by hand and not at once, which clients may notice.
+    // Restore an old certificate by hand. The write is not atomic, so the load has been stopped.
     let n2 = fleet.node("n2")?;
     let folder = PKI;
     let old = n2.read(&format!("{folder}/server.crt"))?;
     change(fleet, &["set-names", "--add", NAME])?;
     n2.write(&format!("{folder}/server.crt"), old, 0o644)?;
-    eventually(ANSWERED, "the stray to be noticed", || {
+    eventually(ANSWERED, "the stale certificate to be detected", || {
         let shown = endpoint::show(fleet, CLUSTER)?;
         Ok((endpoint::in_line(&shown, one).is_err()).then_some(()))
     })?;
     endpoint::change(fleet, CLUSTER, &["repair"])?;
-    serve(fleet, access, NAME, true)
+    ensure_san(fleet, access, NAME, true)
 }

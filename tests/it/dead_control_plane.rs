@@ -1,4 +1,4 @@
-//! What pods notice when machines die that the cluster itself depends on: the coordinator with the load balancer, and etcd's leader.
+//! The effect on pods when the coordinator, the load balancer or the etcd leader dies.
 
 use crate::dead_kubernetes::{
     BACK, ELSEWHERE, armed, placed, run_on_one, running, taken_back, with_policy,
@@ -13,9 +13,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const ALL: [&str; 4] = ["n1", "n2", "n3", "w1"];
-/// Five times what a node waits before it stops its pods.
-const AWAY: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_secs(2);
+/// Five times the delay after which a node fences itself.
+const OUTAGE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_secs(2);
 
 #[test]
 #[ignore = "runs in tests/run full"]
@@ -26,12 +26,12 @@ fn pods_outlive_the_coordinator_the_load_balancer_and_a_control_plane() -> Resul
     all_ready(&fleet, &ALL)?;
     armed(&fleet)?;
 
-    // Onto a control plane, and not the one that this test asks.
+    // Schedule the pods on a control plane other than n1, which this test queries.
     let n1 = fleet.node("n1")?;
     kubernetes::kubectl(n1, &["cordon", "n1", "w1"])?;
     let dies = run_on_one(&fleet, true)?;
     kubernetes::kubectl(n1, &["uncordon", "n1", "w1"])?;
-    coordinator_and_load_balancer_go(&fleet)?;
+    coordinator_and_load_balancer_die(&fleet)?;
 
     lead(&fleet, &dies)?;
     fleet.node(&dies)?.power_cut()?;
@@ -42,32 +42,37 @@ fn pods_outlive_the_coordinator_the_load_balancer_and_a_control_plane() -> Resul
         Ok((!nodes.contains(&dies)).then(|| died.elapsed()))
     })?;
     println!("{what} took {:.1} s", took.as_secs_f64());
-    ensure!(took <= ELSEWHERE, "later than promised");
+    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
     fleet.node(&dies)?.boot()?;
     taken_back(&fleet, &dies)?;
     all_ready(&fleet, &ALL)
 }
 
-/// One machine may be both. Every node still reaches the control planes, so that none may stop its pods.
-fn coordinator_and_load_balancer_go(fleet: &Fleet) -> Result<()> {
+/// They may share a machine. Every node can still reach the control planes, so none may fence itself.
+fn coordinator_and_load_balancer_die(fleet: &Fleet) -> Result<()> {
     let hosts = hosts(fleet, &ALL)?;
-    let before: Vec<(String, Vec<String>)> =
-        hosts.iter().map(|it| runs(it)).collect::<Result<_>>()?;
+    let before: Vec<(String, Vec<String>)> = hosts
+        .iter()
+        .map(|it| kubelet_and_containers(it))
+        .collect::<Result<_>>()?;
     let balancer = fleet.node("lb")?;
     fleet.coordinator.power_cut()?;
     balancer.power_cut()?;
     let since = Instant::now();
-    while since.elapsed() < AWAY {
+    while since.elapsed() < OUTAGE {
         for (host, (kubelet, pods)) in hosts.iter().zip(&before) {
-            let now = runs(host)?;
+            let now = kubelet_and_containers(host)?;
             let after = since.elapsed().as_secs();
             ensure!(now.0 == *kubelet, "{host} after {after} s: {}", now.0);
-            // Only on a worker is everything a pod that others could take over.
+            // Only on a worker could every pod run on another node.
             let gone = pods.iter().find(|it| !now.1.contains(it));
             let gone = gone.filter(|_| host.name() == "w1");
-            ensure!(gone.is_none(), "{host} after {after} s: {gone:?} has ended");
+            ensure!(
+                gone.is_none(),
+                "{host} after {after} s: {gone:?} has stopped"
+            );
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL);
     }
     balancer.boot()?;
     fleet.coordinator.boot()?;
@@ -76,10 +81,10 @@ fn coordinator_and_load_balancer_go(fleet: &Fleet) -> Result<()> {
     armed(fleet)
 }
 
-/// Since when its kubelet runs, which is stopped before any pod is, and its containers.
-fn runs(host: &Host) -> Result<(String, Vec<String>)> {
-    let asked = "--property=ActiveState,ActiveEnterTimestampMonotonic";
-    let kubelet = host.ok(["systemctl", "show", asked, "kubelet"])?;
+/// The kubelet's start time (fencing stops it before any pod), and the running containers.
+fn kubelet_and_containers(host: &Host) -> Result<(String, Vec<String>)> {
+    let properties = "--property=ActiveState,ActiveEnterTimestampMonotonic";
+    let kubelet = host.ok(["systemctl", "show", properties, "kubelet"])?;
     ensure!(kubelet.contains("ActiveState=active"), "{host}: {kubelet}");
     Ok((kubelet, running(host)?))
 }

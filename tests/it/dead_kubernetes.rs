@@ -1,4 +1,4 @@
-//! Nodes that die and come back, on real Kubernetes: where their pods run, and when.
+//! Where and when pods run after Kubernetes nodes die and return.
 
 use crate::kubernetes::{FORM, all_ready, fleet};
 use anyhow::{Context, Result, ensure};
@@ -7,13 +7,13 @@ use quorate_tests::product::{Fleet, kubernetes};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// From the loss of power to pods that run elsewhere: the product's promise.
+/// The documented limit from a power loss until the pods run on another node.
 pub const ELSEWHERE: Duration = Duration::from_secs(30);
-/// A machine boots, its kubelet starts, its old pods end.
+/// Time for a machine to boot, its kubelet to start and its old pods to terminate.
 pub const BACK: Duration = Duration::from_secs(150);
 
-/// A StatefulSet's pod with a volume that only one node may hold, and a Deployment's. No driver attaches volumes here: the volume is a
-/// folder of the host, and its claim is what ties the pod's name to it. They may run on control planes if the test lets them.
+/// A StatefulSet with a ReadWriteOnce volume, and a Deployment. There is no CSI driver: the volume is a host path, and
+/// its claim ties the pod's name to it.
 fn workload(image: &str, on_control_planes: bool) -> String {
     let tolerates = match on_control_planes {
         true => "[{key: node-role.kubernetes.io/control-plane, operator: Exists}]",
@@ -62,7 +62,7 @@ spec:
     )
 }
 
-/// Where each of the two runs, once both are Ready.
+/// The node of each of the two pods. Fails unless both are Ready.
 pub fn placed(n1: &Host) -> Result<Vec<String>> {
     let list = kubernetes::kubectl(n1, &["get", "pods", "-o", "json"])?;
     let list: Value = serde_json::from_str(&list)?;
@@ -102,7 +102,7 @@ pub fn with_policy(text: &str, policy: &str) -> String {
     format!("{text}deadNodes: {policy}\n")
 }
 
-/// What `quorate nodes` says of it.
+/// The node's detail text in the status.
 pub fn detail(fleet: &Fleet, node: &str) -> Result<String> {
     let nodes = fleet.status("prod")?["nodes"].clone();
     let row = nodes
@@ -119,10 +119,10 @@ pub fn detail(fleet: &Fleet, node: &str) -> Result<String> {
 
 pub fn taken_back(fleet: &Fleet, node: &str) -> Result<()> {
     let n1 = fleet.node("n1")?;
-    eventually(BACK, &format!("{node} to be taken back"), || {
+    eventually(BACK, &format!("{node} to be untainted"), || {
         let taints =
             kubernetes::kubectl(n1, &["get", "node", node, "-o", "jsonpath={.spec.taints}"])?;
-        // A control plane has one of its own, for good.
+        // A control plane has a permanent taint of its own.
         ensure!(!taints.contains("node.kubernetes.io/"), "{taints}");
         let detail = detail(fleet, node)?;
         ensure!(detail.is_empty(), "{detail}");
@@ -130,7 +130,7 @@ pub fn taken_back(fleet: &Fleet, node: &str) -> Result<()> {
     })
 }
 
-/// Waits until both run on `to`, and says how long that took from `since`.
+/// Waits until both pods run on `to`, and returns the time elapsed since `since`.
 pub fn moved(fleet: &Fleet, to: &str, since: Instant) -> Result<Duration> {
     let n1 = fleet.node("n1")?;
     let mut said = Value::Null;
@@ -173,11 +173,11 @@ fn pods_of_a_dead_worker_run_elsewhere_within_thirty_seconds() -> Result<()> {
     );
     let said = detail(&fleet, &dies)?;
     ensure!(said.contains("out of service"), "{said}");
-    ensure!(took <= ELSEWHERE, "later than promised");
+    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
 
     fleet.node(&dies)?.boot()?;
     taken_back(&fleet, &dies)?;
-    println!("{dies} was taken back");
+    println!("{dies} was untainted");
     let nodes = placed(fleet.node("n1")?)?;
     ensure!(
         nodes.iter().all(|it| it == lives),
@@ -185,20 +185,20 @@ fn pods_of_a_dead_worker_run_elsewhere_within_thirty_seconds() -> Result<()> {
     );
 
     fleet.apply(&with_policy(&text, "{policy: fence}"), FORM)?;
-    a_mere_partition(&fleet, lives, &dies)
+    partitioned_node_fences_itself(&fleet, lives, &dies)
 }
 
-/// Every node has taken on the duty to stop its pods when nobody can see it.
+/// Waits until every node has accepted the self-fencing settings.
 pub fn armed(fleet: &Fleet) -> Result<()> {
-    eventually(BACK, "all nodes to take on their duty", || {
+    eventually(BACK, "all nodes to enable self-fencing", || {
         let waits = fleet.status("prod")?["waiting_on"].clone();
         ensure!(waits.as_array().is_some_and(Vec::is_empty), "{waits}");
         Ok(Some(()))
     })
 }
 
-/// Its pods stop on the node that is cut off before they run elsewhere: never twice, and in the same time.
-fn a_mere_partition(fleet: &Fleet, cut: &str, other: &str) -> Result<()> {
+/// A partitioned node stops its pods before they start elsewhere, so they never run twice. The same time limit applies.
+fn partitioned_node_fences_itself(fleet: &Fleet, cut: &str, other: &str) -> Result<()> {
     armed(fleet)?;
     let (n1, host) = (fleet.node("n1")?, fleet.node(cut)?);
     ensure!(!running(host)?.is_empty(), "nothing runs on {cut}");
@@ -206,7 +206,7 @@ fn a_mere_partition(fleet: &Fleet, cut: &str, other: &str) -> Result<()> {
     let since = Instant::now();
     let mut twice = None;
     let stopped = eventually(ELSEWHERE * 2, &format!("the pods on {cut} to stop"), || {
-        // In this order: what runs elsewhere now must not be here a moment later.
+        // The order matters: a pod seen running elsewhere must not be seen here afterwards.
         let elsewhere = placed(n1).is_ok_and(|nodes| nodes.iter().any(|it| it == other));
         let here = running(host)?;
         if elsewhere && !here.is_empty() {
@@ -223,9 +223,9 @@ fn a_mere_partition(fleet: &Fleet, cut: &str, other: &str) -> Result<()> {
     let took = moved(fleet, other, since)?;
     println!("and ran on {other} after {:.1} s", took.as_secs_f64());
     ensure!(running(host)?.is_empty(), "they run on {cut} again");
-    ensure!(took <= ELSEWHERE, "later than promised");
+    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
 
-    // Rebooted while nobody can be reached: nothing starts, and the kubelet does not either.
+    // After a reboot during the partition, neither the kubelet nor any pod starts.
     host.power_cut()?;
     host.boot()?;
     eventually(BACK, "its agent to run", || {
@@ -237,17 +237,18 @@ fn a_mere_partition(fleet: &Fleet, cut: &str, other: &str) -> Result<()> {
     host.heal()?;
     taken_back(fleet, cut)?;
     all_ready(fleet, &["n1", "w1", "w2"])?;
-    println!("{cut} was taken back");
+    println!("{cut} was untainted");
     Ok(())
 }
 
-/// The shortest `purgeAfter`, and what the removal takes.
+/// The shortest `purgeAfter`, plus the time for the removal.
 const PURGED: Duration = Duration::from_secs(300 + 120);
 
-/// Removed by the cluster's policy, as `quorate node remove --dead` would; then no other one, as the rest could not do without it.
+/// The policy removes a dead worker as `quorate node remove --dead` would. It keeps a second one, because too few
+/// healthy workers would remain.
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_worker_that_stays_dead_is_removed_by_itself() -> Result<()> {
+fn a_worker_that_stays_dead_is_removed_automatically() -> Result<()> {
     let fleet = fleet(&["n1", "w1", "w2"])?;
     let text = kubernetes::file(&fleet, "prod", &["n1"], &["w1", "w2"], None)?;
     let policy = "{policy: purge, purgeAfter: 5m, minHealthyWorkers: 1}";
@@ -262,21 +263,28 @@ fn a_worker_that_stays_dead_is_removed_by_itself() -> Result<()> {
     eventually(PURGED, &format!("{goes} to be removed"), || {
         let nodes = kubernetes::kubectl(n1, &["get", "nodes", "-o", "name"])?;
         ensure!(!nodes.contains(&goes), "{nodes}");
-        ensure!(detail(&fleet, &goes).is_err(), "it is in the file still");
+        ensure!(
+            detail(&fleet, &goes).is_err(),
+            "the node is still in the cluster file"
+        );
         Ok(Some(()))
     })?;
     let after = died.elapsed().as_secs_f64();
     println!("{goes} was removed {after:.1} s after it died");
-    ensure!(after >= 300.0, "sooner than asked for");
+    ensure!(after >= 300.0, "removed before purgeAfter");
     let audit = fleet.quorate(&["audit"])?;
     ensure!(audit.contains("node-remove"), "{audit}");
 
     fleet.node(stays)?.power_cut()?;
-    eventually(BACK, &format!("it to be said why {stays} stays"), || {
-        let waits = fleet.status("prod")?["waiting_on"].to_string();
-        ensure!(waits.contains("0 healthy workers, 1 are needed"), "{waits}");
-        Ok(Some(()))
-    })?;
+    eventually(
+        BACK,
+        &format!("the status to explain why {stays} is kept"),
+        || {
+            let waits = fleet.status("prod")?["waiting_on"].to_string();
+            ensure!(waits.contains("0 healthy workers, 1 are needed"), "{waits}");
+            Ok(Some(()))
+        },
+    )?;
     let taints = ["get", "node", stays, "-o", "jsonpath={.spec.taints[*].key}"];
     let taints = kubernetes::kubectl(n1, &taints)?;
     ensure!(!taints.contains("out-of-service"), "{taints}");
@@ -285,16 +293,16 @@ fn a_worker_that_stays_dead_is_removed_by_itself() -> Result<()> {
     comes_back(&fleet, &text, &goes, stays)
 }
 
-/// The machine of a node that was removed without it has its power again, and the kubelet of before.
+/// Boots the machine of a node that was removed while dead. It still has its old kubelet.
 fn comes_back(fleet: &Fleet, text: &str, gone: &str, stays: &str) -> Result<()> {
     let (n1, host) = (fleet.node("n1")?, fleet.node(gone)?);
     let moved = || Ok(Some(placed(n1)?).filter(|nodes| nodes.iter().all(|it| it == stays)));
     eventually(BACK, &format!("the pods to run on {stays}"), moved)?;
     host.boot()?;
-    eventually(BACK, &format!("{gone} to be shown"), || {
+    eventually(BACK, &format!("{gone} to be listed as an orphan"), || {
         let orphans = fleet.status("prod")?["orphans"].to_string();
         ensure!(orphans.contains(&format!("the Node {gone}")), "{orphans}");
-        // None of what it ran, under its old name or as a container that was left.
+        // None of its old pods may run, under the old name or as a leftover container.
         for pod in ["db-0", "web"] {
             ensure!(!runs(host, pod)?, "{pod} runs on {gone} too");
         }
@@ -307,7 +315,7 @@ fn comes_back(fleet: &Fleet, text: &str, gone: &str, stays: &str) -> Result<()> 
     fleet.enroll_again(host)?;
     fleet.apply(&with_policy(text, "{policy: fence}"), FORM)?;
     all_ready(fleet, &["n1", "w1", "w2"])?;
-    // Its Node is a new one, which had no labels yet.
+    // Its Node object is new, so the labels must be set again.
     let label = [
         "get",
         "node",
@@ -320,7 +328,7 @@ fn comes_back(fleet: &Fleet, text: &str, gone: &str, stays: &str) -> Result<()> 
     Ok(())
 }
 
-/// Whether a pod whose name begins so has a container on this very host.
+/// Whether a pod with this name prefix has a running container on the host.
 fn runs(host: &Host, pod: &str) -> Result<bool> {
     let filter = format!(r#"labels."io.kubernetes.pod.name"~=/^{pod}/"#);
     let list = ["ctr", "-n", "k8s.io", "containers", "ls", "-q", &filter];
@@ -330,7 +338,7 @@ fn runs(host: &Host, pod: &str) -> Result<bool> {
     Ok(containers.lines().any(|id| has(id.trim())))
 }
 
-/// Containers of pods that run on this very host, whatever the API says.
+/// The pod containers that run on the host, according to containerd.
 pub fn running(host: &Host) -> Result<Vec<String>> {
     let tasks = host.ok(["ctr", "--namespace", "k8s.io", "tasks", "ls"])?;
     let running = tasks.lines().filter(|line| line.contains("RUNNING"));

@@ -1,5 +1,5 @@
-//! A CSI volume of a node that dies: by itself Kubernetes keeps it there for six minutes. Controllers and kubelets are real; the test
-//! answers in the place of the driver's attacher, and nothing is mounted.
+//! Moves the CSI volume of a dead node, which Kubernetes alone would keep attached for six minutes. Controllers and
+//! kubelets are real. The test acts as the driver's attacher, and nothing is mounted.
 
 use crate::dead_kubernetes::{BACK, ELSEWHERE, armed, with_policy};
 use crate::kubernetes::{FORM, all_ready, fleet};
@@ -48,13 +48,13 @@ fn the_volume_of_a_dead_worker_is_attached_elsewhere() -> Result<()> {
 
     fleet.node(&dies)?.power_cut()?;
     let died = Instant::now();
-    eventually(BACK, "the volume to be wanted elsewhere", || {
+    eventually(BACK, "the volume to be requested on another node", || {
         let nodes = attachments(n1, "{.items[*].spec.nodeName}")?;
         Ok((!nodes.is_empty() && !nodes.contains(&dies)).then_some(()))
     })?;
     let took = died.elapsed();
     println!("the volume left {dies} after {:.1} s", took.as_secs_f64());
-    ensure!(took <= ELSEWHERE, "later than promised");
+    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
     Ok(())
 }
 
@@ -70,7 +70,7 @@ fn attachments(n1: &Host, path: &str) -> Result<String> {
     )
 }
 
-/// Returns the node, once its kubelet has said that it uses the volume: that is what holds it there.
+/// Marks the volume as attached. Returns the node once its kubelet reports the volume in use, which prevents a detach.
 fn attach(n1: &Host) -> Result<Option<String>> {
     let name = attachments(n1, "{.items[0].metadata.name}")?;
     let attached = r#"--patch={"status": {"attached": true}}"#;

@@ -1,4 +1,4 @@
-//! Steps of [`crate::ordinary_machines`] in which something is wrong, and quorate has to say what, without anyone logging in.
+//! Steps of [`crate::ordinary_machines`] in which quorate must explain a fault without anyone logging in to a node.
 
 use crate::kubernetes::FORM;
 use crate::ordinary_machines::{SOON, file, file_with};
@@ -56,7 +56,7 @@ pub fn plan_names_mistakes(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// The first attempt is cancelled while the API server crashes. The second one fails with the API server's own words.
+/// The first attempt is cancelled while the API server crashes. The second fails and quotes the API server's error.
 pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
     let path = fleet.write_file("crash.yaml", &with_api_server_flag(fleet, "no-such-flag")?)?;
     let apply = ["apply", "-f", &path, "--yes"];

@@ -1,4 +1,5 @@
-//! Drills on clusters that other tests have formed: what is killed comes back, whoever dies with it, and nothing is lost.
+//! Drills on clusters that other tests have formed. The killed part returns even if the agent dies too, and no write is
+//! lost.
 
 use crate::formation::FORM;
 use anyhow::{Context, Result, ensure};
@@ -8,15 +9,15 @@ use serde_json::Value;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
-/// Elections take a second or two, and load balancers some seconds to notice. What is killed is away for longer, so that others have to
-/// take over for clients to go on by then.
+/// An election takes a second or two, and load balancers a few more to notice. The killed part stays down for longer
+/// than this limit, so it is met only if other members take over.
 const GAP_MS: u64 = 15_000;
-/// Less than the time for which it is killed: whoever watches may be late to notice.
+/// Less than the drill's duration, because the observer may notice the outage late.
 const AWAY_MS: u64 = 16_000;
 
-/// On an etcd cluster behind the load balancer lb, whose address is the endpoint.
+/// Requires an etcd cluster whose endpoint is the load balancer lb.
 pub fn of_etcd(fleet: &Fleet) -> Result<()> {
-    let shown = measured(fleet, &["control-plane", "--for", "20s"])?;
+    let shown = run_drill(fleet, &["control-plane", "--for", "20s"])?;
     println!("etcd's leader was killed: {shown}");
     ensure!(shown["away_ms"].as_u64() >= Some(AWAY_MS), "{shown}");
     ensure!(shown["longest_gap_ms"].as_u64() <= Some(GAP_MS), "{shown}");
@@ -30,15 +31,16 @@ pub fn of_etcd(fleet: &Fleet) -> Result<()> {
     returns_without_an_agent(fleet)
 }
 
-/// systemd brings back what an order has killed that was killed itself.
+/// systemd restarts the service if the order that killed it is killed too.
 fn returns_without_an_agent(fleet: &Fleet) -> Result<()> {
     let lb = fleet.node("lb")?;
-    // In a container on cgroup v1 nobody tells systemd that a killed service's last process has ended: it waits for this long.
+    // In a container on cgroup v1, systemd is not notified when a killed service's last process exits, so it waits for
+    // this timeout.
     let folder = "/etc/systemd/system/haproxy.service.d";
     let short = "[Service]\nTimeoutStopSec=2\n";
     lb.write(&format!("{folder}/lab.conf"), short, 0o644)?;
     lb.ok(["systemctl", "daemon-reload"])?;
-    // systemd remembers it: a busy machine may look only when HAProxy is back.
+    // Read systemd's timestamp, because on a busy machine the test may poll only after HAProxy is back.
     let property = "--property=InactiveEnterTimestampMonotonic";
     let ended = || lb.ok(["systemctl", "show", "--value", property, "haproxy"]);
     let before = ended()?;
@@ -46,7 +48,7 @@ fn returns_without_an_agent(fleet: &Fleet) -> Result<()> {
         "drill",
         "load-balancer",
         "--for",
-        // Time to kill the order that would bring it back.
+        // Leaves time to kill the order that would restart it.
         "8s",
         "--accept-downtime",
         "--yes",
@@ -64,7 +66,7 @@ fn returns_without_an_agent(fleet: &Fleet) -> Result<()> {
     lb.ok(["systemctl", "start", "quorate-agent"])?;
     let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
-    // It was the only one.
+    // It was the only load balancer, so clients saw a gap.
     let operations = fleet.json(&["operation", "list"])?;
     let shown = &operations["operations"][0]["measured"];
     ensure!(
@@ -74,13 +76,13 @@ fn returns_without_an_agent(fleet: &Fleet) -> Result<()> {
     fleet.wait_health("prod", "healthy", SOON).map(drop)
 }
 
-/// On three control planes and the worker w1 behind a load balancer.
+/// Requires three control planes and the worker w1 behind a load balancer.
 pub fn of_kubernetes(fleet: &Fleet) -> Result<()> {
-    let shown = measured(fleet, &["control-plane", "--for", "20s"])?;
+    let shown = run_drill(fleet, &["control-plane", "--for", "20s"])?;
     println!("a control plane was killed: {shown}");
     ensure!(shown["away_ms"].as_u64() >= Some(AWAY_MS), "{shown}");
     ensure!(shown["longest_gap_ms"].as_u64() <= Some(GAP_MS), "{shown}");
-    let shown = measured(fleet, &["node", "w1", "--for", "20s"])?;
+    let shown = run_drill(fleet, &["node", "w1", "--for", "20s"])?;
     ensure!(shown["away_ms"].as_u64() >= Some(AWAY_MS), "{shown}");
 
     let n1 = fleet.node("n1")?;
@@ -106,13 +108,13 @@ pub fn of_kubernetes(fleet: &Fleet) -> Result<()> {
         let name = ready.first().and_then(|it| it["metadata"]["name"].as_str());
         Ok(name.filter(|_| ready.len() > 1).map(str::to_owned))
     })?;
-    let shown = measured(fleet, &["pod", &format!("kube-system/{dns}")])?;
+    let shown = run_drill(fleet, &["pod", &format!("kube-system/{dns}")])?;
     println!("{dns} was evicted: {shown}");
     ensure!(shown["detail"] != dns.as_str(), "{shown}");
     Ok(())
 }
 
-fn measured(fleet: &Fleet, words: &[&str]) -> Result<Value> {
+fn run_drill(fleet: &Fleet, words: &[&str]) -> Result<Value> {
     let words: Vec<&str> = ["drill"].iter().chain(words).copied().collect();
     let words: Vec<&str> = words.into_iter().chain(["--yes", "-o", "json"]).collect();
     let output = fleet.quorate_output(&words, FORM)?;

@@ -1,4 +1,4 @@
-//! Load balancers that are not quorate's: nothing is built on one before it is proven to lead to this cluster, and to all of it.
+//! External load balancers. quorate uses one only after verifying that it reaches every member of this cluster.
 
 use crate::faults::{begin, finish};
 use crate::formation::{FORM, fleet_alone, hosts};
@@ -11,8 +11,8 @@ use quorate_tests::product::{Fleet, endpoint, etcd, file};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A member that went or came, as its coordinator and the others see it.
-const SEEN: Duration = Duration::from_secs(90);
+/// Time for the coordinator and the other members to notice that a member has stopped or returned.
+const NOTICED: Duration = Duration::from_secs(90);
 
 const RIGHT: u16 = 2379;
 const SILENT: u16 = 7001;
@@ -22,18 +22,18 @@ const TERMINATING: u16 = 7004;
 const UNCHECKED: u16 = 7005;
 const SECOND: u16 = 7006;
 
-struct Scene {
+struct Fixture {
     fleet: Fleet,
-    /// In no cluster file, without an agent.
+    /// Has no agent and is in no cluster file.
     balancer: Host,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Result<Self> {
         let fleet = fleet_alone(&["n1", "n2", "n3", "solo"])?;
         let balancer = fleet.lab.host("balancer")?;
         haproxy::install(&fleet.lab, &balancer)?;
-        Ok(Scene { fleet, balancer })
+        Ok(Fixture { fleet, balancer })
     }
 
     fn at(&self, port: u16) -> Target {
@@ -52,7 +52,7 @@ impl Scene {
         Ok(text.text())
     }
 
-    /// Right at first sight and wrong in one way each, but for the first and the last.
+    /// Configures all listeners. Each has one subtle fault, except the first and the last.
     fn all_ports(&self) -> Result<()> {
         let members = hosts(&self.fleet, &MEMBERS)?;
         let solo = self.fleet.node("solo")?;
@@ -73,7 +73,7 @@ impl Scene {
         haproxy::serve(&self.balancer, &listeners)
     }
 
-    /// What each of these members serves.
+    /// The serving certificate of each of these members.
     fn certificates(&self, access: &Access, members: &[&str]) -> Result<Vec<Vec<u8>>> {
         let served = |member: &&Host| {
             let at = SocketAddr::from((member.ip(), 2379));
@@ -83,7 +83,7 @@ impl Scene {
         members.iter().map(served).collect()
     }
 
-    /// Says why, and leaves everything as it was.
+    /// Checks that a rotation to this port is refused with these words and changes nothing.
     fn refused(&self, access: &Access, members: &[&str], port: u16, why: &[&str]) -> Result<()> {
         let before = self.certificates(access, members)?;
         let said = endpoint::refused_external(&self.fleet, CLUSTER, &self.at(port))?;
@@ -104,25 +104,30 @@ impl Scene {
 }
 
 #[test]
-fn a_foreign_load_balancer_is_proven_before_anything_depends_on_it() -> Result<()> {
-    let scene = Scene::new()?;
-    let solo = scene.fleet.node("solo")?;
-    let other = begin(&scene.fleet, &file::etcd("other", &[solo], None))?;
-    formed_only_behind_one_that_leads_to_all(&scene)?;
-    finish(&scene.fleet, &other)?;
-    let members = hosts(&scene.fleet, &MEMBERS)?;
-    scene.all_ports()?;
-    let access = Access::etcd(&scene.fleet, CLUSTER)?;
-    wrong_ones_are_refused(&scene, &access)?;
-    with_a_dead_member(&scene, &access, members[2])?;
-    moves(&scene.fleet, &access, &scene.at(RIGHT), &scene.at(SECOND))
+fn an_external_load_balancer_is_verified_before_use() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let solo = fixture.fleet.node("solo")?;
+    let other = begin(&fixture.fleet, &file::etcd("other", &[solo], None))?;
+    forms_only_once_all_backends_are_listed(&fixture)?;
+    finish(&fixture.fleet, &other)?;
+    let members = hosts(&fixture.fleet, &MEMBERS)?;
+    fixture.all_ports()?;
+    let access = Access::etcd(&fixture.fleet, CLUSTER)?;
+    wrong_ones_are_refused(&fixture, &access)?;
+    with_a_dead_member(&fixture, &access, members[2])?;
+    moves(
+        &fixture.fleet,
+        &access,
+        &fixture.at(RIGHT),
+        &fixture.at(SECOND),
+    )
 }
 
-/// Applying fails and says who is missing; once that is corrected it can be applied again.
-fn formed_only_behind_one_that_leads_to_all(scene: &Scene) -> Result<()> {
-    let (fleet, text) = (&scene.fleet, scene.file()?);
+/// `apply` fails and names the missing backend. It succeeds once the backend is added.
+fn forms_only_once_all_backends_are_listed(fixture: &Fixture) -> Result<()> {
+    let (fleet, text) = (&fixture.fleet, fixture.file()?);
     let members = hosts(fleet, &MEMBERS)?;
-    haproxy::serve(&scene.balancer, &[Listener::right(RIGHT, &members[..2])])?;
+    haproxy::serve(&fixture.balancer, &[Listener::right(RIGHT, &members[..2])])?;
     let output = fleet.try_apply(&text, FORM)?;
     let said = format!("{}{}", output.stdout, output.stderr);
     ensure!(
@@ -130,43 +135,47 @@ fn formed_only_behind_one_that_leads_to_all(scene: &Scene) -> Result<()> {
         "apply ended with {}: {said}",
         output.status
     );
-    haproxy::serve(&scene.balancer, &[Listener::right(RIGHT, &members)])?;
+    haproxy::serve(&fixture.balancer, &[Listener::right(RIGHT, &members)])?;
     fleet.apply(&text, FORM)?;
-    endpoint::wait_in_line(fleet, CLUSTER, &scene.at(RIGHT))?;
-    let through = format!("https://{}", scene.at(RIGHT));
+    endpoint::wait_in_line(fleet, CLUSTER, &fixture.at(RIGHT))?;
+    let through = format!("https://{}", fixture.at(RIGHT));
     etcd::put(members[0], Some(&through), "through", "somebody else's")?;
     ensure!(etcd::get(members[1], None, "through")? == "somebody else's");
     Ok(())
 }
 
-fn wrong_ones_are_refused(scene: &Scene, access: &Access) -> Result<()> {
+fn wrong_ones_are_refused(fixture: &Fixture, access: &Access) -> Result<()> {
     for (port, why) in [
         (SILENT, "nothing listens there"),
         (WITHOUT_N3, "never leads to n3"),
         (ELSEWHERE, "leads to another cluster"),
         (TERMINATING, "does not pass TLS through"),
     ] {
-        scene.refused(access, &MEMBERS, port, &[why])?;
+        fixture.refused(access, &MEMBERS, port, &[why])?;
     }
     Ok(())
 }
 
-/// A load balancer that does not check its members goes on leading to one that is off.
-fn with_a_dead_member(scene: &Scene, access: &Access, dead: &Host) -> Result<()> {
-    let fleet = &scene.fleet;
+/// A load balancer without health checks keeps forwarding to a dead member.
+fn with_a_dead_member(fixture: &Fixture, access: &Access, dead: &Host) -> Result<()> {
+    let fleet = &fixture.fleet;
     fleet.dies_with_a_word(dead)?;
-    eventually(SEEN, &format!("{dead} to be missed"), || {
-        let nodes = fleet.json(&["nodes"])?;
-        let nodes = nodes["nodes"].as_array().context("no nodes")?.clone();
-        let away =
-            |one: &&serde_json::Value| one["name"] == dead.name() && one["connected"] == false;
-        Ok(nodes.iter().find(away).map(|_| ()))
-    })?;
-    fleet.wait_health(CLUSTER, "degraded", SEEN)?;
+    eventually(
+        NOTICED,
+        &format!("{dead} to be reported as disconnected"),
+        || {
+            let nodes = fleet.json(&["nodes"])?;
+            let nodes = nodes["nodes"].as_array().context("no nodes")?.clone();
+            let away =
+                |one: &&serde_json::Value| one["name"] == dead.name() && one["connected"] == false;
+            Ok(nodes.iter().find(away).map(|_| ()))
+        },
+    )?;
+    fleet.wait_health(CLUSTER, "degraded", NOTICED)?;
     let failing = ["connections through the endpoint failed", "is let in"];
-    scene.refused(access, &MEMBERS[..2], UNCHECKED, &failing)?;
+    fixture.refused(access, &MEMBERS[..2], UNCHECKED, &failing)?;
     dead.boot()?;
-    fleet.wait_health(CLUSTER, "healthy", SEEN).map(drop)
+    fleet.wait_health(CLUSTER, "healthy", NOTICED).map(drop)
 }
 
 pub fn moves(fleet: &Fleet, access: &Access, from: &Target, to: &Target) -> Result<()> {

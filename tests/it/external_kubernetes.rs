@@ -1,4 +1,5 @@
-//! Somebody else's load balancer before real control planes: formed behind it, refused where it is wrong, moved to the next.
+//! An external load balancer in front of control planes: forming behind it, refusing faulty ones, and rotating to
+//! another.
 
 use crate::external::moves;
 use crate::formation::hosts;
@@ -17,7 +18,7 @@ const SECOND: u16 = 7006;
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_foreign_load_balancer_leads_to_real_control_planes() -> Result<()> {
+fn an_external_load_balancer_serves_control_planes() -> Result<()> {
     let fleet = fleet(&["n1", "n2", "n3", "w1"])?;
     let balancer = fleet.lab.host("balancer")?;
     haproxy::install(&fleet.lab, &balancer)?;
@@ -25,13 +26,13 @@ fn a_foreign_load_balancer_leads_to_real_control_planes() -> Result<()> {
     haproxy::serve(
         &balancer,
         &[
-            before(RIGHT, &members),
-            before(WITHOUT_N3, &members[..2]),
+            api_listener(RIGHT, &members),
+            api_listener(WITHOUT_N3, &members[..2]),
             Listener {
                 terminates: true,
-                ..before(TERMINATING, &members)
+                ..api_listener(TERMINATING, &members)
             },
-            before(SECOND, &members),
+            api_listener(SECOND, &members),
         ],
     )?;
     let at = |port| Target::ip(&balancer, port);
@@ -54,8 +55,8 @@ fn a_foreign_load_balancer_leads_to_real_control_planes() -> Result<()> {
     all_ready(&fleet, &all)
 }
 
-/// As it should be, before API servers.
-fn before<'a>(port: u16, members: &[&'a Host]) -> Listener<'a> {
+/// A correct listener for API servers.
+fn api_listener<'a>(port: u16, members: &[&'a Host]) -> Listener<'a> {
     Listener {
         member_port: 6443,
         ..Listener::right(port, members)

@@ -44,22 +44,23 @@ pub fn finish(fleet: &Fleet, operation: &str) -> Result<()> {
     Ok(())
 }
 
-fn clean(observer: Observer) -> Result<()> {
-    let (looks, wrong) = observer.finish();
-    ensure!(looks > 10, "the observer saw only {looks} lists");
-    ensure!(wrong.is_empty(), "{wrong:?}");
+fn no_violations(observer: Observer) -> Result<()> {
+    let (reads, violations) = observer.finish();
+    ensure!(reads > 10, "the observer read only {reads} member lists");
+    ensure!(violations.is_empty(), "{violations:?}");
     Ok(())
 }
 
-/// On a machine of its own 15 s; less than the half minute that passes before a joiner is given up that only has no etcd.
-const GHOST: Duration = Duration::from_secs(25);
+/// About 15 s on an idle machine. The limit is below the 30 s after which a joining node is abandoned if only its etcd
+/// is missing.
+const STALE_LEARNER: Duration = Duration::from_secs(25);
 
-/// A command line that has nothing else to do.
-const LEFT: Duration = Duration::from_secs(20);
+/// Time for an idle CLI to react.
+const CLI_TIMEOUT: Duration = Duration::from_secs(20);
 
 const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 
-/// One cluster, formed once.
+/// Both cases share one cluster.
 #[test]
 #[ignore = "runs in tests/run full"]
 fn two_clients_apply_at_once_and_a_joiner_dies() -> Result<()> {
@@ -68,7 +69,7 @@ fn two_clients_apply_at_once_and_a_joiner_dies() -> Result<()> {
     a_joiner_killed_between_addition_and_promotion(&fleet).context("a joiner that dies")
 }
 
-/// Two clients apply at the same moment: one cluster comes of it, one member at a time.
+/// Two clients apply at the same time. One cluster results, and it grows by one member at a time.
 fn two_clients_applying_at_once(fleet: &Fleet) -> Result<()> {
     let two = file::etcd("prod", &hosts(fleet, &["n1", "n2"])?, None);
     let three = file::etcd("prod", &hosts(fleet, &["n1", "n2", "n3"])?, None);
@@ -88,9 +89,9 @@ fn two_clients_applying_at_once(fleet: &Fleet) -> Result<()> {
     for output in outputs {
         let output = output??;
         let said = format!("{}{}", output.stdout, output.stderr);
-        // As long as nothing is formed a file may be corrected: the other client has done so.
+        // A file may be replaced until the cluster has formed, and the other client has done so.
         let corrected = output.status == 1 && said.contains("prod: superseded");
-        // 5: refused, because the other was first.
+        // Exit code 5: refused, because the other client was first.
         ensure!(
             corrected || matches!(output.status, 0 | 5),
             "{}: {said}",
@@ -100,11 +101,11 @@ fn two_clients_applying_at_once(fleet: &Fleet) -> Result<()> {
     // Whoever was refused applies again.
     fleet.apply(&three, FORM)?;
     held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
-    clean(observer)
+    no_violations(observer)
 }
 
-/// The joiner's machine dies after it was added and before it could be promoted: its learner goes at once, the others go on, and it
-/// joins under the same name and address when it is back.
+/// The joining machine dies between being added and being promoted. Its learner is removed promptly, the other nodes
+/// continue, and it joins under the same name and address when it returns.
 fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
     let (n1, n4) = (fleet.node("n1")?, fleet.node("n4")?);
     let peers = hosts(fleet, &["n1", "n2", "n3", "n5"])?;
@@ -112,7 +113,7 @@ fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
     let observer = Observer::start(vec![n1.clone()]);
     let operation = begin(fleet, &text)?;
 
-    // Its preflight has passed once it installs: cut off from its peers now, it is added but cannot catch up.
+    // Once it installs, its preflight has passed. Partitioned from its peers now, it is added but cannot catch up.
     eventually(FORM, "n4 to install", || {
         let status = fleet.status("prod")?;
         let nodes = status["nodes"].as_array().context("no nodes")?;
@@ -121,7 +122,7 @@ fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
     })?;
     peers.iter().try_for_each(|peer| n4.cut_from(peer))?;
     let peer_url = format!("https://{}:2380", n4.ip());
-    let ghost = eventually(Duration::from_secs(90), "n4 to be added", || {
+    let learner = eventually(Duration::from_secs(90), "n4 to be added", || {
         let members = etcd::members(n1)?;
         Ok(members
             .into_iter()
@@ -129,19 +130,26 @@ fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
     })?;
     n4.power_cut()?;
     let died = Instant::now();
-    eventually(Duration::from_secs(30), "the ghost to be removed", || {
-        let still = etcd::members(n1)?
-            .iter()
-            .any(|m| m.peer_url == ghost.peer_url);
-        Ok((!still).then_some(()))
-    })?;
+    eventually(
+        Duration::from_secs(30),
+        "the stale learner to be removed",
+        || {
+            let still = etcd::members(n1)?
+                .iter()
+                .any(|m| m.peer_url == learner.peer_url);
+            Ok((!still).then_some(()))
+        },
+    )?;
     let gone_after = died.elapsed();
-    println!("the ghost was gone after {gone_after:?}");
-    ensure!(gone_after <= GHOST, "the ghost stayed for {gone_after:?}");
+    println!("the stale learner was removed after {gone_after:?}");
+    ensure!(
+        gone_after <= STALE_LEARNER,
+        "the stale learner remained for {gone_after:?}"
+    );
 
-    left_with_ctrl_c(fleet, &operation)?;
+    watch_is_interrupted(fleet, &operation)?;
 
-    // Nobody waits for the dead one.
+    // The dead node does not block the others.
     eventually(Duration::from_secs(60), "n5 to vote without n4", || {
         Ok(etcd::members(n1)?
             .iter()
@@ -152,27 +160,27 @@ fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
     n4.boot()?;
     finish(fleet, &operation)?;
     held_voters(n1, &ALL)?;
-    clean(observer)
+    no_violations(observer)
 }
 
-/// Whoever leaves is told how to come back, and the operation goes on.
-fn left_with_ctrl_c(fleet: &Fleet, operation: &str) -> Result<()> {
+/// Ctrl-C prints the command that resumes watching, and the operation continues.
+fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
     let host = &fleet.coordinator;
     let mut watch = host.spawn(["quorate", "operation", "watch", operation])?;
-    eventually(LEFT, "the watch to show something", || {
+    eventually(CLI_TIMEOUT, "the watch to show something", || {
         Ok((!watch.said()?.is_empty()).then_some(()))
     })?;
     // The daemon has the same name, and is older.
     host.ok(["pkill", "--newest", "--exact", "--signal", "INT", "quorate"])?;
-    let code = watch.wait(LEFT)?;
+    let code = watch.wait(CLI_TIMEOUT)?;
     let said = watch.said()?;
     let back = format!("the operation goes on: quorate operation watch {operation}");
     ensure!(code == 6 && said.contains(&back), "{code}: {said}");
     Ok(())
 }
 
-/// Three rows of the matrix: a cluster is formed by a coordinator that dies again and again, grows by orders that come thrice and out of
-/// order, and moves its endpoint by a coordinator that dies likewise.
+/// Three rows of the fault matrix: forming a cluster and rotating its endpoint while the coordinator is killed
+/// repeatedly, and joining while orders arrive three times and out of order.
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {

@@ -15,12 +15,12 @@ pub fn fleet(nodes: &[&str]) -> Result<Fleet> {
     fleet_also_at(nodes, None)
 }
 
-/// For clients that are to notice nothing: of a machine that is busy with another test they might.
+/// Runs without other tests beside it, whose CPU use could make client requests fail.
 pub fn fleet_alone(nodes: &[&str]) -> Result<Fleet> {
     fleet_on(Lab::open()?, nodes, None)
 }
 
-/// Its agents know from the start that the coordinator may be at that node's address too.
+/// The agents are also given the node `second` as an alternative coordinator address.
 pub fn fleet_also_at(nodes: &[&str], second: Option<&str>) -> Result<Fleet> {
     fleet_on(Lab::open_beside()?, nodes, second)
 }
@@ -42,7 +42,7 @@ pub fn held_voters(host: &Host, names: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// To people it says so on standard error: there is no data.
+/// The message goes to standard error, because it is not data.
 pub fn says_nothing_to_do(output: &Output) -> Result<()> {
     let said = format!("{}{}", output.stdout, output.stderr);
     ensure!(said.contains("othing to do"), "it said: {said:?}");
@@ -76,7 +76,7 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
     ensure!(status["etcd"]["failure_tolerance"] == 1, "{status}");
     preflight::disks_are_measured(&fleet)?;
 
-    // Through the load balancer, under its own name in the certificates.
+    // Write through the load balancer, whose address must be in the certificates.
     let endpoint = format!("https://{}:2379", fleet.node("lb")?.ip());
     etcd::put(
         fleet.node("n1")?,
@@ -90,7 +90,7 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
     let again = fleet.apply(&text, FORM)?;
     says_nothing_to_do(&again)?;
 
-    // Two more.
+    // Add two members.
     fleet.add(&["n4", "n5"])?;
     let all = ["n1", "n2", "n3", "n4", "n5"];
     let text = behind_lb(&fleet, &all)?;
@@ -100,38 +100,38 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
     let status = fleet.wait_health("prod", "healthy", Duration::from_secs(60))?;
     ensure!(status["etcd"]["failure_tolerance"] == 2, "{status}");
     balanced(&fleet, &all)?;
-    further_ports_serve(&fleet)?;
-    what_haproxy_had_is_kept(&fleet)?;
+    extra_frontends_serve(&fleet)?;
+    original_haproxy_config_is_kept(&fleet)?;
     orphans::cleaned_or_shown(&fleet, &text, &all)?;
     secrets::stay_where_they_belong(&fleet)?;
     drill::of_etcd(&fleet)?;
     agents_are_small(&fleet)?;
     agents_listen_nowhere(&fleet)?;
-    agents_rest(&fleet)?;
-    follows_a_dead_member(&fleet)
+    agents_are_idle(&fleet)?;
+    load_balancer_skips_a_dead_member(&fleet)
 }
 
-/// Further front ends of the load balancer, as a file may name them. They lead to what members answer without TLS: their health.
-const FURTHER: [u16; 3] = [80, 5432, 8800];
+/// Additional load balancer frontends. They forward to the members' plain HTTP health port.
+const EXTRA_PORTS: [u16; 3] = [80, 5432, 8800];
 
 fn behind_lb(fleet: &Fleet, members: &[&str]) -> Result<String> {
     let text = file::etcd("prod", &hosts(fleet, members)?, Some(fleet.node("lb")?));
-    let frontends = FURTHER.map(|port| {
+    let frontends = EXTRA_PORTS.map(|port| {
         format!("{{name: tcp-{port}, port: {port}, backendPort: 2381, to: control-planes}}")
     });
     let managed = format!("{{mode: managed, frontends: [{}]}}", frontends.join(", "));
     Ok(text.replace("{mode: managed}", &managed))
 }
 
-/// They carry traffic, and HAProxy's own page shows them.
-fn further_ports_serve(fleet: &Fleet) -> Result<()> {
+/// The additional frontends carry traffic and appear on HAProxy's statistics page.
+fn extra_frontends_serve(fleet: &Fleet) -> Result<()> {
     let lb = fleet.node("lb")?.ip();
     let get = |port: u16, path: &str| {
         let url = format!("http://{lb}:{port}/{path}");
         fleet.coordinator.ok(["curl", "-sSf", "-m", "5", &url])
     };
-    for port in FURTHER {
-        let what = format!("port {port} to lead to a member");
+    for port in EXTRA_PORTS {
+        let what = format!("port {port} to reach a member");
         eventually(Duration::from_secs(30), &what, || {
             let health = get(port, "health")?;
             ensure!(health.contains(r#""health":"true""#), "{health}");
@@ -145,60 +145,60 @@ fn further_ports_serve(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// Members have joined since, and the file has changed with them.
-fn what_haproxy_had_is_kept(fleet: &Fleet) -> Result<()> {
+/// The backup of the original configuration survives the rewrites caused by later joins.
+fn original_haproxy_config_is_kept(fleet: &Fleet) -> Result<()> {
     let first = "/etc/haproxy/haproxy.cfg.quorate-1";
     let first = fleet.node("lb")?.read_text(first)?;
-    // It is of the package, and not of quorate.
+    // Only the package's configuration has this line.
     ensure!(first.contains("errorfile"), "{first}");
     Ok(())
 }
 
-/// What an agent may hold beside its program, which a release makes small: 10 MiB are for both.
+/// The limit on an agent's anonymous memory. With the binary of a release build, the total must stay within 10 MiB.
 const AGENT_KIB: u64 = 6 * 1024;
 
 fn agents_are_small(fleet: &Fleet) -> Result<()> {
     for host in &fleet.nodes {
-        let status = of_agent(host, "status")?;
+        let status = agent_proc_file(host, "status")?;
         let own = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
         let own = own.and_then(|it| it.trim().strip_suffix(" kB"));
         let own: u64 = own.context("no RssAnon")?.parse()?;
-        println!("the agent of {host} holds {own} KiB");
-        ensure!(own <= AGENT_KIB, "the agent of {host} holds {own} KiB");
+        println!("the agent on {host} uses {own} KiB");
+        ensure!(own <= AGENT_KIB, "the agent on {host} uses {own} KiB");
     }
     Ok(())
 }
 
-/// They dial out.
+/// Agents only make outbound connections.
 fn agents_listen_nowhere(fleet: &Fleet) -> Result<()> {
     for host in &fleet.nodes {
         let listening = host.ok(["ss", "--no-header", "-lntp"])?;
         ensure!(
             listening.contains("users:"),
-            "{host}: nobody in {listening}"
+            "{host}: ss shows no processes: {listening}"
         );
         ensure!(!listening.contains("quorate"), "{host}: {listening}");
     }
     Ok(())
 }
 
-/// What the kernel tells of its process.
-fn of_agent(host: &Host, file: &str) -> Result<String> {
+/// Reads a file from the agent's directory in /proc.
+fn agent_proc_file(host: &Host, file: &str) -> Result<String> {
     let unit = ["show", "--property", "MainPID", "--value", "quorate-agent"];
     let pid = host.ok(["systemctl"].into_iter().chain(unit))?;
     host.ok(["cat", &format!("/proc/{}/{file}", pid.trim())])
 }
 
-/// Fits between two reports, and work that never ends shows in it.
+/// Short enough to fit between two reports, and long enough to reveal a busy loop.
 const QUIET: Duration = Duration::from_secs(2);
-/// Of a hundredth of a second each: one may have begun before.
+/// In units of 10 ms. One tick may have begun before the measurement.
 const TICKS: u64 = 1;
 
-/// Each is seen to do nothing for a while.
-fn agents_rest(fleet: &Fleet) -> Result<()> {
-    let ticks = |host: &&Host| cpu_ticks(&of_agent(host, "stat")?);
+/// Every agent must be idle for one `QUIET` period.
+fn agents_are_idle(fleet: &Fleet) -> Result<()> {
+    let ticks = |host: &&Host| cpu_ticks(&agent_proc_file(host, "stat")?);
     let mut busy: Vec<&Host> = fleet.nodes.iter().collect();
-    let what = "the agents to rest between heartbeats";
+    let what = "the agents to be idle between heartbeats";
     eventually(Duration::from_secs(60), what, || {
         let before: Vec<u64> = busy.iter().map(ticks).collect::<Result<_>>()?;
         thread::sleep(QUIET);
@@ -209,12 +209,12 @@ fn agents_rest(fleet: &Fleet) -> Result<()> {
             .map(|(after, before)| after - before);
         busy.retain(|_| used.next().is_some_and(|it| it > TICKS));
         let names: Vec<&str> = busy.iter().map(|it| it.name()).collect();
-        ensure!(names.is_empty(), "at work: {names:?}");
+        ensure!(names.is_empty(), "busy: {names:?}");
         Ok(Some(()))
     })
 }
 
-/// The load balancer forwards to exactly these.
+/// Waits until the load balancer forwards to exactly these members.
 pub fn balanced(fleet: &Fleet, names: &[&str]) -> Result<()> {
     eventually(
         Duration::from_secs(30),
@@ -240,12 +240,12 @@ pub fn balanced(fleet: &Fleet, names: &[&str]) -> Result<()> {
     )
 }
 
-fn follows_a_dead_member(fleet: &Fleet) -> Result<()> {
+fn load_balancer_skips_a_dead_member(fleet: &Fleet) -> Result<()> {
     let endpoint = format!("https://{}:2379", fleet.node("lb")?.ip());
     fleet.node("n2")?.power_cut()?;
     eventually(
         Duration::from_secs(30),
-        "the load balancer to leave n2 out",
+        "the load balancer to mark n2 down",
         || {
             let status = fleet.status("prod")?;
             let backends = status["load_balancers"][0]["backends"]
@@ -259,8 +259,8 @@ fn follows_a_dead_member(fleet: &Fleet) -> Result<()> {
         },
     )?;
     let write = |value: &str| etcd::put(fleet.node("n1")?, Some(&endpoint), "after", value);
-    // It may have led, and while the others elected one of them they were left out too.
-    eventually(Duration::from_secs(30), "writes to go on", || {
+    // If n2 was the leader, the other members failed their health checks during the election.
+    eventually(Duration::from_secs(30), "writes to resume", || {
         write("it").map(Some)
     })?;
     for round in 0..10 {

@@ -1,4 +1,4 @@
-//! A cluster whose file names IPv6 addresses and nothing else.
+//! Clusters with only IPv6 addresses.
 
 use crate::formation::{FORM, fleet, held_voters, hosts};
 use crate::kubernetes::{self as real, all_ready};
@@ -49,16 +49,19 @@ fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
     for member in &members {
         let at = SocketAddr::from((member.ip6(), 2379));
         let serves = |name: &str| serves_as(&fleet.lab, &access, at, name);
-        ensure!(serves(&two.host)?, "{member} is not good for {two}");
+        ensure!(
+            serves(&two.host)?,
+            "the certificate of {member} does not cover {two}"
+        );
         ensure!(!serves(&one.host)?, "{member} kept {one}");
     }
     through(&members, &two, "second")?;
-    // The file may now say what is.
+    // Update the file to the new endpoint.
     fleet.apply(&text(&two), FORM)?;
     endpoint::wait_in_line(&fleet, CLUSTER, &two)
 }
 
-/// What is written through the load balancer is read from every member.
+/// A value written through the load balancer can be read from every member.
 fn through(members: &[&Host], endpoint: &Target, value: &str) -> Result<()> {
     etcd::put(
         members[0],
@@ -72,7 +75,7 @@ fn through(members: &[&Host], endpoint: &Target, value: &str) -> Result<()> {
     Ok(())
 }
 
-/// Healthy, in every member's own words on IPv6, and balanced there.
+/// The cluster is healthy, its members advertise IPv6 URLs, and the load balancers reach them.
 fn on_ipv6(fleet: &Fleet, members: &[&Host]) -> Result<()> {
     let status = fleet.wait_health(CLUSTER, "healthy", HEALTHY)?;
     ensure!(status["etcd"]["failure_tolerance"] == 1, "{status}");
@@ -83,7 +86,7 @@ fn on_ipv6(fleet: &Fleet, members: &[&Host]) -> Result<()> {
         let mine = format!("https://[{}]:2379", host.ip6());
         etcd::etcdctl(host, Some(&mine), &["endpoint", "health"])?;
     }
-    // A load balancer that was just reloaded has yet to check them.
+    // A load balancer that was just reloaded has not checked its backends yet.
     eventually(HEALTHY, "both load balancers to find all up", || {
         let status = fleet.status(CLUSTER)?;
         let balancers = status["load_balancers"].as_array().context("none")?;
@@ -97,13 +100,13 @@ fn on_ipv6(fleet: &Fleet, members: &[&Host]) -> Result<()> {
     })
 }
 
-/// The networks of pods and services are left to quorate.
+/// quorate picks the pod and service subnets.
 #[test]
 #[ignore = "runs in tests/run full"]
 fn control_planes_form_on_ipv6_alone() -> Result<()> {
     let fleet = real::fleet(&MEMBERS)?;
     let mut text = kubernetes::file(&fleet, CLUSTER, &MEMBERS, &[], None)?;
-    // The folder's own pod network knows IPv4 alone.
+    // The kit's pod network supports only IPv4.
     text = text.replace("addons: [cni.yaml]", "addons: []");
     for (at, node) in fleet.nodes.iter().enumerate() {
         let [four, six] = [node.ip().to_string(), format!("\"{}\"", node.ip6())];
@@ -139,7 +142,7 @@ fn control_planes_form_on_ipv6_alone() -> Result<()> {
     Ok(())
 }
 
-/// Of one host, without routes to the others': enough for it to be Ready.
+/// A pod network for one host, without routes to the others. It is enough for the node to become Ready.
 fn pod_network(at: usize) -> String {
     serde_json::json!({
         "cniVersion": "0.4.0",

@@ -1,4 +1,4 @@
-//! Forming Kubernetes clusters, also when machines die meanwhile.
+//! Forming Kubernetes clusters, including when machines die during formation.
 
 use crate::formation::{held_voters, says_nothing_to_do};
 use crate::{drill, power, secrets};
@@ -9,7 +9,7 @@ use quorate_tests::product::{Fleet, etcd, kubernetes};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// Real control planes on two cores.
+/// Allows for real control planes on two cores.
 pub const FORM: Duration = Duration::from_secs(540);
 
 pub fn fleet(nodes: &[&str]) -> Result<Fleet> {
@@ -29,8 +29,8 @@ pub fn all_ready(fleet: &Fleet, names: &[&str]) -> Result<()> {
     })
 }
 
-/// What the file's own kubeadm documents ask for runs on every control plane, those that joined too.
-fn users_wishes(fleet: &Fleet, members: &[&str]) -> Result<()> {
+/// The user's kubeadm documents take effect on every control plane, including those that joined.
+fn user_settings_are_applied(fleet: &Fleet, members: &[&str]) -> Result<()> {
     let access = Access::kubernetes(fleet.node(members[0])?)?;
     for member in members {
         let member = fleet.node(member)?;
@@ -42,13 +42,13 @@ fn users_wishes(fleet: &Fleet, members: &[&str]) -> Result<()> {
         let at = SocketAddr::from((member.ip(), 6443));
         ensure!(
             serves_as(&fleet.lab, &access, at, "api.user.example")?,
-            "{member} is not good for the user's own name"
+            "the certificate of {member} lacks the user's SAN"
         );
         let images = member.ok(["ctr", "--namespace", "k8s.io", "images", "ls"])?;
         let pause = images.lines().find(|line| line.contains("/pause:"));
         ensure!(
             pause.is_some_and(|line| line.contains("io.cri-containerd.pinned=pinned")),
-            "{member}: the kubelet may delete what nobody can pull again: {images}"
+            "{member}: the pause image is not pinned against garbage collection: {images}"
         );
         let kubelet = member.read_text("/var/lib/kubelet/config.yaml")?;
         ensure!(
@@ -59,7 +59,7 @@ fn users_wishes(fleet: &Fleet, members: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The kubelet starts no etcd in an empty folder.
+/// The kubelet must not start etcd on an empty data directory.
 fn etcd_needs_its_data(fleet: &Fleet, members: &[&str]) -> Result<()> {
     for member in members {
         let member = fleet.node(member)?;
@@ -100,11 +100,11 @@ fn three_control_planes_a_worker_and_a_load_balancer() -> Result<()> {
     let taints = ["get", "node", "w1", "-o", "jsonpath={.spec.taints[*].key}"];
     let taints = kubernetes::kubectl(fleet.node("n2")?, &taints)?;
     ensure!(taints.contains("tier"), "{taints}");
-    users_wishes(&fleet, &["n1", "n2", "n3"])?;
+    user_settings_are_applied(&fleet, &["n1", "n2", "n3"])?;
     etcd_needs_its_data(&fleet, &["n1", "n2", "n3"])?;
     secrets::stay_where_they_belong(&fleet)?;
 
-    // As a user: a kubeconfig of one's own, through the load balancer.
+    // Create a user's kubeconfig and use it through the load balancer.
     fleet.quorate(&["kubeconfig", "prod", "-f", "/root/kubeconfig"])?;
     let kubeconfig = fleet.coordinator.read("/root/kubeconfig")?;
     let server = format!("https://{}:6443", fleet.node("lb")?.ip());
@@ -133,31 +133,31 @@ fn three_control_planes_a_worker_and_a_load_balancer() -> Result<()> {
         operations["operations"][0]["rejected_etcd_calls"] == 0,
         "{operations}"
     );
-    node_objects_of_nobody(&fleet, &text)?;
+    orphaned_node_object_is_deleted(&fleet, &text)?;
     drill::of_kubernetes(&fleet)?;
     stops_starts_and_survives_a_power_cut(&fleet)
 }
 
-/// One that no kubelet ever wrote goes by itself; those of the file stay.
-fn node_objects_of_nobody(fleet: &Fleet, text: &str) -> Result<()> {
+/// A Node object that no kubelet ever updated is deleted automatically. Nodes in the file are kept.
+fn orphaned_node_object_is_deleted(fleet: &Fleet, text: &str) -> Result<()> {
     fleet.apply(&format!("{text}orphans: {{after: 60s}}\n"), FORM)?;
     let n1 = fleet.node("n1")?;
     let object = "{apiVersion: v1, kind: Node, metadata: {name: nobody}}";
     n1.write("/root/nobody.yaml", object, 0o644)?;
     kubernetes::kubectl(n1, &["create", "-f", "/root/nobody.yaml"])?;
     let mut shown = false;
-    eventually(FORM, "the Node of nobody to be deleted", || {
+    eventually(FORM, "the orphaned Node to be deleted", || {
         let orphans = fleet.status("prod")?["orphans"].to_string();
         shown |= orphans.contains("the Node nobody");
         let nodes = kubernetes::kubectl(n1, &["get", "nodes", "-o", "name"])?;
         ensure!(!nodes.contains("nobody"), "{nodes} {orphans}");
         Ok(Some(()))
     })?;
-    ensure!(shown, "it was not shown before");
+    ensure!(shown, "it was not listed as an orphan first");
     all_ready(fleet, &["n1", "n2", "n3", "w1"])
 }
 
-/// In order by the operator's word, and all at once without one. What was written is there afterwards.
+/// Data survives both an orderly stop and a power cut of all machines.
 fn stops_starts_and_survives_a_power_cut(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     let put = ["create", "configmap", "kept", "--from-literal=is=here"];
@@ -183,7 +183,7 @@ fn stops_starts_and_survives_a_power_cut(fleet: &Fleet) -> Result<()> {
     let started = fleet.quorate_output(&start, FORM)?;
     ensure!(started.success(), "{started:?}\n{}", fleet.journals());
     all_ready(fleet, &["n1", "n2", "n3", "w1"])?;
-    eventually(power::SOON, "what was written", kept)?;
+    eventually(power::SOON, "the ConfigMap to be readable", kept)?;
 
     power::cut_all(fleet)?;
     power::boot(fleet, &["w1", "n3", "lb", "n1", "co", "n2"])?;
@@ -194,10 +194,10 @@ fn stops_starts_and_survives_a_power_cut(fleet: &Fleet) -> Result<()> {
         Ok(Some(()))
     })?;
     all_ready(fleet, &["n1", "n2", "n3", "w1"])?;
-    eventually(power::SOON, "what was written", kept)
+    eventually(power::SOON, "the ConfigMap to be readable", kept)
 }
 
-/// The measured failure of plain kubeadm: after a joiner died no control plane can join any more.
+/// With plain kubeadm, no control plane can join after one has died while joining.
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
@@ -206,26 +206,30 @@ fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
     fleet.apply(&one, FORM)?;
     let operation = begin_three(&fleet)?;
     let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
-    let ghost = eventually(FORM, "a learner", || {
+    let learner = eventually(FORM, "a learner", || {
         Ok(etcd::members(n1)?.into_iter().find(|m| m.learner))
     })?;
     let joiner = [n2, fleet.node("n3")?]
         .into_iter()
-        .find(|n| ghost.peer_url.contains(&format!("{}:", n.ip())));
+        .find(|n| learner.peer_url.contains(&format!("{}:", n.ip())));
     let joiner = joiner.context("the learner is neither n2 nor n3")?;
     joiner.power_cut()?;
     let died = Instant::now();
-    eventually(Duration::from_secs(30), "the ghost to be removed", || {
-        let members = etcd::members(n1)?;
-        let still = members.iter().find(|m| m.peer_url == ghost.peer_url);
-        ensure!(
-            still.is_none_or(|m| m.learner),
-            "it was promoted before the power cut: try again"
-        );
-        Ok(still.is_none().then_some(()))
-    })?;
+    eventually(
+        Duration::from_secs(30),
+        "the stale learner to be removed",
+        || {
+            let members = etcd::members(n1)?;
+            let still = members.iter().find(|m| m.peer_url == learner.peer_url);
+            ensure!(
+                still.is_none_or(|m| m.learner),
+                "it was promoted before the power cut: try again"
+            );
+            Ok(still.is_none().then_some(()))
+        },
+    )?;
     println!(
-        "the ghost was gone after {:.1} s",
+        "the stale learner was removed after {:.1} s",
         died.elapsed().as_secs_f64()
     );
     eventually(power::SOON, "its Node to be gone", || {
@@ -236,10 +240,10 @@ fn a_dead_control_plane_join_is_cleaned_up() -> Result<()> {
     three_are_formed(&fleet, &operation)
 }
 
-/// Its etcd has a learner by then, and Kubernetes none of its first objects.
+/// At that point etcd has a learner, but Kubernetes has none of its initial objects.
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_founder_loses_power_while_its_api_server_starts() -> Result<()> {
+fn the_bootstrap_node_loses_power_while_its_api_server_starts() -> Result<()> {
     let fleet = fleet(&["n1", "n2", "n3"])?;
     let operation = begin_three(&fleet)?;
     let n1 = fleet.node("n1")?;
@@ -250,7 +254,10 @@ fn a_founder_loses_power_while_its_api_server_starts() -> Result<()> {
         serde_json::from_slice(&n1.read("/var/lib/quorate-agent/marks.json")?)?;
     n1.power_cut()?;
     let finished = marks["finished"].as_str().unwrap_or_default();
-    ensure!(finished.is_empty(), "the learner has waited for the API");
+    ensure!(
+        finished.is_empty(),
+        "the learner was added only after the API server was ready"
+    );
     n1.boot()?;
     three_are_formed(&fleet, &operation)?;
     for object in ["configmap/kubeadm-config", "daemonset/kube-proxy"] {
@@ -259,7 +266,7 @@ fn a_founder_loses_power_while_its_api_server_starts() -> Result<()> {
     Ok(())
 }
 
-/// Returns the operation.
+/// Starts forming three control planes, and returns the operation's ID.
 fn begin_three(fleet: &Fleet) -> Result<String> {
     let three = kubernetes::file(fleet, "prod", &["n1", "n2", "n3"], &[], None)?;
     let path = fleet.write_file("three.yaml", &three)?;

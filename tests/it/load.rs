@@ -1,4 +1,4 @@
-//! That the clients of the rotation tests notice what they are to notice: else "0 failed" would say nothing.
+//! Tests that the load clients detect failures. Otherwise "0 failed" in other tests would prove nothing.
 
 use crate::formation::FORM;
 use anyhow::{Context, Result, ensure};
@@ -8,15 +8,15 @@ use quorate_tests::product::load::{Access, Load, Target, serves_as, unharmed};
 use serde_json::Value;
 use std::time::Duration;
 
-/// They take four seconds, on a machine that does nothing else.
+/// These take four seconds on an idle machine.
 const REQUESTS: u64 = 400;
 const ANSWERED: Duration = Duration::from_secs(40);
 
-/// On a cluster of n1 alone, which another test has formed.
+/// Requires a cluster whose only member is n1.
 pub fn clients_notice_a_wrong_name_and_a_dead_member(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
-    a_lone_member_is_well(fleet)?;
-    only_root_asks_the_agent(n1)?;
+    a_single_member_passes_checks(fleet)?;
+    agent_status_needs_root(n1)?;
     let access = Access::etcd(fleet, "prod")?;
     let target = Target::ip(n1, 2379);
     let at = (n1.ip(), 2379).into();
@@ -32,12 +32,12 @@ pub fn clients_notice_a_wrong_name_and_a_dead_member(fleet: &Fleet) -> Result<()
         "too few handshakes: {counts}"
     );
 
-    // A name that no certificate holds is no way to begin.
+    // A target whose name is not in the certificate is rejected.
     let wrong = Target::name("n2", 2379, n1);
     let error = load
         .through(&wrong)
         .map(drop)
-        .expect_err("the wrong name is taken");
+        .expect_err("the wrong name was accepted");
     ensure!(error.to_string().contains("TLS"), "{error:#}");
 
     n1.ok(["systemctl", "kill", "--signal", "KILL", "etcd.service"])?;
@@ -45,7 +45,7 @@ pub fn clients_notice_a_wrong_name_and_a_dead_member(fleet: &Fleet) -> Result<()
         let counts = load.counts();
         Ok((counts.failed > 0 && counts.watches_ended >= 4).then_some(()))
     })?;
-    // It starts again by itself, and so do they.
+    // etcd restarts automatically, and the clients reconnect.
     load.answered(REQUESTS / 4, ANSWERED)?;
     let counts = load.finish()?;
     ensure!(unharmed(&counts, 0).is_err());
@@ -53,8 +53,8 @@ pub fn clients_notice_a_wrong_name_and_a_dead_member(fleet: &Fleet) -> Result<()
     Ok(())
 }
 
-/// That its snapshots lie on one disk only is said by a check, and no failure. The disk is fast enough once nothing else is going on.
-fn a_lone_member_is_well(fleet: &Fleet) -> Result<()> {
+/// `check` mentions that snapshots are on only one disk, but passes. The disk latency is fine once the machine is idle.
+fn a_single_member_passes_checks(fleet: &Fleet) -> Result<()> {
     fleet.quorate(&["snapshot", "create"])?;
     eventually(FORM, "a check to pass", || {
         let check = fleet.quorate_output(&["check", "-o", "json"], ANSWERED)?;
@@ -65,20 +65,20 @@ fn a_lone_member_is_well(fleet: &Fleet) -> Result<()> {
             findings.find(|it| it["name"] == name).context("no finding")
         };
         let snapshots = finding("Snapshots")?;
-        let told = snapshots["problem"]["code"] == "snapshot-single";
-        ensure!(told && snapshots["severity"] == "ok", "{snapshots}");
+        let mentioned = snapshots["problem"]["code"] == "snapshot-single";
+        ensure!(mentioned && snapshots["severity"] == "ok", "{snapshots}");
         let disk = finding("EtcdDiskLatency")?;
         ensure!(disk["severity"] == "ok", "{disk}");
         Ok(Some(()))
     })
 }
 
-/// Whoever else pastes a line there is led on, by sudo or to it.
-fn only_root_asks_the_agent(host: &Host) -> Result<()> {
-    let asked = host.run(["runuser", "-u", "nobody", "--", "quorate-agent", "status"])?;
+/// Other users are pointed to sudo.
+fn agent_status_needs_root(host: &Host) -> Result<()> {
+    let output = host.run(["runuser", "-u", "nobody", "--", "quorate-agent", "status"])?;
     ensure!(
-        !asked.success() && asked.stderr.contains("sudo"),
-        "{asked:?}"
+        !output.success() && output.stderr.contains("sudo"),
+        "{output:?}"
     );
     Ok(())
 }

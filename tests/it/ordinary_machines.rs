@@ -1,4 +1,4 @@
-//! Machines and cluster files as people have them: quorate accepts them, and the users' own files survive the cluster.
+//! Machines and cluster files as users have them. quorate accepts them, and the users' own files outlive the cluster.
 
 use crate::diagnosis;
 use crate::kubernetes::{FORM, all_ready, fleet};

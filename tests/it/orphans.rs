@@ -1,4 +1,4 @@
-//! What somebody adds by hand to a cluster that quorate keeps: cleaned where nothing can be lost by it, shown otherwise.
+//! Members and configuration added by hand. quorate removes them if that is safe, and otherwise reports them.
 
 use crate::formation::{FORM, held_voters};
 use anyhow::{Context, Result, ensure};
@@ -7,20 +7,20 @@ use quorate_tests::product::{Fleet, etcd};
 use serde_json::Value;
 use std::time::Duration;
 
-/// A report at rest, the age that the file asks for, a round at rest, the removal, and the report of it.
+/// Covers an idle report interval, `orphans.after`, an idle reconcile interval, the removal and its report.
 const CLEANED: Duration = Duration::from_secs(90);
 const AFTER: &str = "orphans: {after: 10s}\n";
-/// Nobody's.
+/// An address that no host has.
 const NOWHERE: &str = "10.255.255.1";
 const CONFIG: &str = "/etc/haproxy/haproxy.cfg";
 const PKI: &str = "/etc/quorate/etcd/pki";
 
-/// On a cluster with these voters behind the load balancer lb, formed from this file.
+/// Requires a cluster formed from `text`, with these voters behind the load balancer lb.
 pub fn cleaned_or_shown(fleet: &Fleet, text: &str, voters: &[&str]) -> Result<()> {
     fleet.apply(&format!("{text}{AFTER}"), FORM)?;
     let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
     let url = format!("https://{NOWHERE}:2380");
-    added(n1, &["nobody", "--learner"], &url)?;
+    add_member(n1, &["nobody", "--learner"], &url)?;
     let server = format!("\nlisten api\n    server nobody {NOWHERE}:2379 check");
     let edited = lb.read_text(CONFIG)?.replacen("\nlisten api", &server, 1);
     lb.write(CONFIG, &edited, 0o644)?;
@@ -28,7 +28,7 @@ pub fn cleaned_or_shown(fleet: &Fleet, text: &str, voters: &[&str]) -> Result<()
 
     eventually(
         CLEANED,
-        "the load balancer's configuration to be ours",
+        "the load balancer's configuration to be restored",
         || {
             let text = lb.read_text(CONFIG)?;
             ensure!(!text.contains("nobody"), "{text}");
@@ -36,22 +36,26 @@ pub fn cleaned_or_shown(fleet: &Fleet, text: &str, voters: &[&str]) -> Result<()
         },
     )?;
     let kept = lb.ok(["sh", "-c", &format!("grep -l nobody {CONFIG}.quorate-*")])?;
-    ensure!(!kept.is_empty(), "what was written by hand is not kept");
+    ensure!(
+        !kept.is_empty(),
+        "the edited configuration was not backed up"
+    );
     eventually(CLEANED, "the learner to be removed", || {
         let members = etcd::members(n1)?;
         ensure!(members.iter().all(|it| it.peer_url != url), "{members:?}");
         Ok(Some(()))
     })?;
     held_voters(n1, voters)?;
-    // A voter that was added and has yet to start would go as well, and a machine that is busy starts it after more than ten seconds.
+    // Restore the default delay: an unstarted voter would be removed too, and a busy machine takes over ten seconds to
+    // start one.
     fleet.apply(text, FORM)?;
-    a_voter_that_runs(fleet, n1, voters)
+    running_voter_is_only_reported(fleet, n1, voters)
 }
 
-/// It has the cluster's data and counts for its quorum: only the operator's word removes it.
-fn a_voter_that_runs(fleet: &Fleet, n1: &Host, voters: &[&str]) -> Result<()> {
+/// A running voter has data and counts towards quorum, so only the operator can remove it.
+fn running_voter_is_only_reported(fleet: &Fleet, n1: &Host, voters: &[&str]) -> Result<()> {
     let url = format!("https://{}:12380", n1.ip());
-    let added = added(n1, &["stray"], &url)?;
+    let added = add_member(n1, &["stray"], &url)?;
     let list = added
         .lines()
         .find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
@@ -60,7 +64,7 @@ fn a_voter_that_runs(fleet: &Fleet, n1: &Host, voters: &[&str]) -> Result<()> {
         list.context("no list of members")?.trim_matches('"'),
         &url,
     )?;
-    let shown = eventually(CLEANED, "the stray voter to be shown", || {
+    let shown = eventually(CLEANED, "the orphaned voter to be reported", || {
         let orphans = fleet.status("prod")?["orphans"].clone();
         let of_it = |it: &&Value| it["where"] == url && it["what"].to_string().contains("started");
         let orphan = orphans
@@ -75,7 +79,10 @@ fn a_voter_that_runs(fleet: &Fleet, n1: &Host, voters: &[&str]) -> Result<()> {
     let command = next.split("or: quorate ").nth(1).context("no command")?;
     println!("{next}");
     let check = fleet.quorate_output(&["check"], CLEANED)?.stdout;
-    ensure!(check.contains(command), "not told by check: {check}");
+    ensure!(
+        check.contains(command),
+        "check does not suggest the command: {check}"
+    );
 
     let words: Vec<&str> = command.split_whitespace().collect();
     let own = etcd::members(n1)?;
@@ -90,15 +97,15 @@ fn a_voter_that_runs(fleet: &Fleet, n1: &Host, voters: &[&str]) -> Result<()> {
     let removed = fleet.quorate_output(&removal, FORM)?;
     ensure!(removed.success(), "{removed:?}\n{}", fleet.journals());
     held_voters(n1, voters)?;
-    // Its etcd ends by itself once it is out of the list.
+    // Its etcd exits once it has been removed from the member list.
     fleet.wait_health("prod", "healthy", CLEANED).map(drop)
 }
 
-/// etcd takes nobody before all voters have been connected for five seconds.
-fn added(n1: &Host, words: &[&str], peer_url: &str) -> Result<String> {
+/// Retries, because etcd adds a member only after all voters have been connected for five seconds.
+fn add_member(n1: &Host, words: &[&str], peer_url: &str) -> Result<String> {
     let urls = format!("--peer-urls={peer_url}");
     let words: Vec<&str> = ["member", "add"].iter().chain(words).copied().collect();
-    eventually(CLEANED, "etcd to take a member by hand", || {
+    eventually(CLEANED, "etcd to accept the member", || {
         let words: Vec<&str> = words.iter().copied().chain([urls.as_str()]).collect();
         etcd::etcdctl(n1, None, &words).map(Some)
     })

@@ -1,4 +1,4 @@
-//! A whole cluster that stops and starts, in order and by a power cut.
+//! Stopping and starting a whole cluster, in order and by power cuts.
 
 use crate::beginning_anew;
 use crate::formation::{FORM, fleet, held_voters, hosts};
@@ -9,12 +9,12 @@ use std::thread;
 use std::time::Duration;
 
 pub const SOON: Duration = Duration::from_secs(120);
-/// Between two machines that come back: the first member is alone for some seconds.
-const APART: Duration = Duration::from_secs(1);
+/// The delay between two boots, so that the first member is alone for a few seconds.
+const BOOT_INTERVAL: Duration = Duration::from_secs(1);
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 const ALL: [&str; 4] = ["n1", "n2", "n3", "lb"];
 
-/// One cluster: its first file is wrong, and in the end it is given up.
+/// The same cluster also tests a wrong first file and `cluster forget`.
 #[test]
 fn a_cluster_survives_power_cuts_and_stops_and_starts() -> Result<()> {
     let fleet = fleet(&ALL)?;
@@ -30,19 +30,19 @@ fn a_cluster_survives_power_cuts_and_stops_and_starts() -> Result<()> {
         "before the cut",
     )?;
 
-    // The power of everything goes at once, and nobody lends a hand.
+    // All machines lose power at once, and the cluster recovers without intervention.
     cut_all(&fleet)?;
     boot(&fleet, &["n3", "lb", "co", "n1", "n2"])?;
-    whole(&fleet, &endpoint, "before the cut")?;
+    ensure_intact(&fleet, &endpoint, "before the cut")?;
 
     stop(&fleet)?;
-    // Off and on again while it is stopped: it stays so.
+    // A stopped cluster stays stopped across a power cycle.
     etcd_is(&members, "inactive")?;
     cut_all(&fleet)?;
     boot(&fleet, &["n2", "co", "n1", "lb", "n3"])?;
     stays_stopped(&fleet, &members)?;
 
-    // n3's machine is off when the word is given, and comes back in the middle.
+    // n3 is off when the start is requested, and boots during the operation.
     members[2].power_cut()?;
     let begun = fleet.quorate(&["cluster", "start", "prod", "--yes", "--no-wait"])?;
     eventually(SOON, "two members to serve", || {
@@ -51,7 +51,7 @@ fn a_cluster_survives_power_cuts_and_stops_and_starts() -> Result<()> {
     boot(&fleet, &["n3"])?;
     let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
-    whole(&fleet, &endpoint, "before the cut")?;
+    ensure_intact(&fleet, &endpoint, "before the cut")?;
     beginning_anew::given_up_and_formed_anew(&fleet, &text, &members, &MEMBERS)
 }
 
@@ -60,7 +60,7 @@ pub fn cut_all(fleet: &Fleet) -> Result<()> {
     all.into_iter().try_for_each(Host::power_cut)
 }
 
-/// In this order; a member alone is not up before another one is.
+/// Boots the hosts in this order without waiting for each, because one member cannot finish starting alone.
 pub fn boot(fleet: &Fleet, order: &[&str]) -> Result<()> {
     let host = |name: &str| match name {
         "co" => Ok(&fleet.coordinator),
@@ -76,7 +76,7 @@ pub fn boot(fleet: &Fleet, order: &[&str]) -> Result<()> {
             .enumerate()
             .map(|(at, host)| {
                 if at > 0 {
-                    thread::sleep(APART);
+                    thread::sleep(BOOT_INTERVAL);
                 }
                 scope.spawn(|| host.boot())
             })
@@ -87,8 +87,8 @@ pub fn boot(fleet: &Fleet, order: &[&str]) -> Result<()> {
     })
 }
 
-/// Healthy again, with the same members, and what was acknowledged is there and can be added to.
-fn whole(fleet: &Fleet, endpoint: &str, value: &str) -> Result<()> {
+/// The cluster is healthy with the same members, has the acknowledged write, and accepts new ones.
+fn ensure_intact(fleet: &Fleet, endpoint: &str, value: &str) -> Result<()> {
     let healthy = eventually(SOON, "prod to be healthy", || {
         let status = fleet.status("prod")?;
         ensure!(
@@ -113,7 +113,7 @@ fn stop(fleet: &Fleet) -> Result<()> {
     ensure!(stopped.success(), "{stopped:?}\n{}", fleet.journals());
     let list = fleet.json(&["snapshot", "list"])?;
     let saved = list["snapshots"].as_array().map_or(0, Vec::len);
-    ensure!(saved >= 2, "it was not saved before: {list}");
+    ensure!(saved >= 2, "no snapshot was taken before the stop: {list}");
     let refused = fleet.quorate_output(&["node", "remove", "n3", "--yes"], SOON)?;
     ensure!(
         refused.status == 5 && refused.stderr.contains("the cluster is stopped since"),
@@ -122,7 +122,7 @@ fn stop(fleet: &Fleet) -> Result<()> {
     says_stopped(fleet)
 }
 
-/// To people and to scripts: nothing is wrong.
+/// `status` shows the cluster as stopped and exits with 0.
 pub fn says_stopped(fleet: &Fleet) -> Result<()> {
     let status = fleet.quorate_output(&["status", "prod"], SOON)?;
     ensure!(

@@ -1,4 +1,4 @@
-//! What is wrong with machines is told for all of them at once, and nothing is touched before it is put right.
+//! Preflight reports the problems of all machines at once, and changes nothing until they are fixed.
 
 use crate::faults::{begin, finish};
 use crate::formation::{FORM, held_voters};
@@ -8,11 +8,11 @@ use quorate_tests::product::Fleet;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
-/// Takes a port, and nothing else.
+/// Occupies a port.
 const LISTEN: &str =
     "my $port = IO::Socket::INET->new(LocalPort => shift, Listen => 5) or die; sleep";
 
-/// Applies in vain. Returns what was said.
+/// Runs an `apply` that must fail, and returns its output.
 fn refused(fleet: &Fleet, text: &str) -> Result<String> {
     let output = fleet.try_apply(text, FORM)?;
     let said = format!("{}{}", output.stdout, output.stderr);
@@ -20,14 +20,14 @@ fn refused(fleet: &Fleet, text: &str) -> Result<String> {
     Ok(said)
 }
 
-fn tells(said: &str, all: &[&str]) -> Result<()> {
+fn ensure_contains(said: &str, all: &[&str]) -> Result<()> {
     for words in all {
         ensure!(said.contains(words), "no {words:?} in: {said}");
     }
     Ok(())
 }
 
-/// On fresh machines n1 to n3 and lb, which this file is for.
+/// Requires fresh machines n1 to n3 and lb, and a cluster file for them.
 pub fn all_is_told_and_nothing_touched(fleet: &Fleet, text: &str) -> Result<()> {
     let taken = [(fleet.node("n3")?, "2380"), (fleet.node("lb")?, "8080")];
     let listen = ["perl", "-MIO::Socket::INET", "-e", LISTEN];
@@ -35,10 +35,10 @@ pub fn all_is_told_and_nothing_touched(fleet: &Fleet, text: &str) -> Result<()> 
     for (host, port) in &taken {
         busy.push(host.spawn(listen.into_iter().chain([*port]))?);
     }
-    // Machines that have passed are not examined again.
-    listened(&taken, true)?;
+    // Wait until the ports are taken, because a machine that has passed preflight is not checked again.
+    wait_listening(&taken, true)?;
     let said = refused(fleet, text)?;
-    tells(
+    ensure_contains(
         &said,
         &[
             "port 2380 (etcd peers) is in use by perl",
@@ -46,15 +46,15 @@ pub fn all_is_told_and_nothing_touched(fleet: &Fleet, text: &str) -> Result<()> 
         ],
     )?;
     for host in &fleet.nodes {
-        let looks = "test -e /usr/bin/etcd || test -e /usr/sbin/haproxy";
-        let installed = host.run(["sh", "-c", looks])?;
-        ensure!(!installed.success(), "{host} was touched: {installed:?}");
+        let script = "test -e /usr/bin/etcd || test -e /usr/sbin/haproxy";
+        let installed = host.run(["sh", "-c", script])?;
+        ensure!(!installed.success(), "{host} was changed: {installed:?}");
     }
     busy.iter_mut().try_for_each(|it| it.kill())?;
-    listened(&taken, false)
+    wait_listening(&taken, false)
 }
 
-fn listened(ports: &[(&Host, &str)], wanted: bool) -> Result<()> {
+fn wait_listening(ports: &[(&Host, &str)], wanted: bool) -> Result<()> {
     for (host, port) in ports {
         let what = format!("port {port} of {host} to be in use: {wanted}");
         eventually(SOON, &what, || {
@@ -65,16 +65,16 @@ fn listened(ports: &[(&Host, &str)], wanted: bool) -> Result<()> {
     Ok(())
 }
 
-/// By writing where the agent itself may not.
+/// The measurement writes to a directory in which the agent itself may not write.
 pub fn disks_are_measured(fleet: &Fleet) -> Result<()> {
     let said = fleet.quorate_output(&["check", "prod", "-o", "json"], SOON)?;
-    tells(&said.stdout, &["EtcdDiskLatency", "fdatasync takes"])?;
+    ensure_contains(&said.stdout, &["EtcdDiskLatency", "fdatasync takes"])?;
     ensure!(!said.stdout.contains("cannot measure"), "{}", said.stdout);
     Ok(())
 }
 
-/// With this file n4 and n5 are to join `members`, which do not reach n4. It is told who does not, and once they do nobody has to apply
-/// again.
+/// `text` adds n4 and n5 to `members`, which cannot reach n4. The operation names those members, and continues without
+/// another `apply` once they can.
 pub fn newcomers_let_members_in(fleet: &Fleet, text: &str, members: &[&str]) -> Result<()> {
     let n4 = fleet.node("n4")?;
     n4.ok(["nft", "add table inet own"])?;
@@ -87,10 +87,10 @@ pub fn newcomers_let_members_in(fleet: &Fleet, text: &str, members: &[&str]) -> 
     let words = ["quorate", "operation", "watch", &operation, "--verbose"];
     let watch = fleet.coordinator.spawn(words)?;
     let address = n4.ip();
-    eventually(SOON, "members to be named that do not reach n4", || {
+    eventually(SOON, "the members that cannot reach n4 to be named", || {
         let said = watch.said()?;
         for member in members {
-            tells(&said, &[&format!("from {member}, {address}:2380")])?;
+            ensure_contains(&said, &[&format!("from {member}, {address}:2380")])?;
         }
         Ok(Some(()))
     })?;

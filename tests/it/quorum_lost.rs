@@ -1,4 +1,4 @@
-//! A quorum that is lost for good, with the etcd distribution on real hosts: given up on a typed word.
+//! Recovery from permanent quorum loss with the etcd distribution. The operator must type a confirmation.
 
 use crate::formation::{FORM, fleet, held_voters, hosts};
 use anyhow::{Context, Result, ensure};
@@ -8,15 +8,15 @@ use std::time::Duration;
 
 const CLUSTER: &str = "prod";
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
-/// What a command ends with when the cluster would lose its quorum.
+/// The exit code of a command that would cost the cluster its quorum.
 const QUORUM: i32 = 7;
-/// A member that says nothing counts as away after six seconds, and what the others see of it is told after some more.
+/// A silent member counts as down after six seconds, and the other members report their view a little later.
 pub const NOTICED: Duration = Duration::from_secs(120);
 const SOON: Duration = Duration::from_secs(60);
-/// Stopping, copying, forcing, and the joins of others: minutes where these are real control planes.
+/// Stopping, copying, forcing a new cluster and rejoining take minutes with real control planes.
 const RECOVER: Duration = Duration::from_secs(540);
 
-/// As an operator at a terminal, who types this when asked.
+/// Runs `quorate recover` in a terminal and types `answer` at the prompt.
 pub fn typed(fleet: &Fleet, words: &str, answer: &str) -> Result<Output> {
     let command = format!("quorate recover --cluster {CLUSTER} {words} --progress plain");
     let script = format!("echo {answer} | script --quiet --return --command '{command}' /dev/null");
@@ -37,7 +37,7 @@ pub fn recovered(fleet: &Fleet, words: &str) -> Result<String> {
     Ok(output.stdout)
 }
 
-/// What may be given up, once the coordinator has missed who is off; the answer of the dry run.
+/// Waits until a dry run of the recovery succeeds, which needs the dead nodes to be detected. Returns its output.
 pub fn ready(fleet: &Fleet, words: &[&str]) -> Result<String> {
     let mut command = vec!["recover", "--cluster", CLUSTER, "--dry-run"];
     command.extend(words);
@@ -48,7 +48,7 @@ pub fn ready(fleet: &Fleet, words: &[&str]) -> Result<String> {
     })
 }
 
-/// A fresh machine of the same name.
+/// Replaces each host by a fresh machine with the same name.
 pub fn reinstalled(fleet: &mut Fleet, names: &[&str]) -> Result<()> {
     for name in names {
         fleet.node(name)?.down()?;
@@ -57,42 +57,52 @@ pub fn reinstalled(fleet: &mut Fleet, names: &[&str]) -> Result<()> {
     fleet.add(names)
 }
 
-/// It has heard that it was removed, and ended by itself: nobody can write there.
-fn ended(host: &Host) -> Result<()> {
-    eventually(SOON, &format!("the old etcd of {host} to end"), || {
+/// Waits until the removed member's etcd has exited, so that it cannot accept writes.
+fn wait_etcd_exited(host: &Host) -> Result<()> {
+    eventually(SOON, &format!("the old etcd on {host} to exit"), || {
         let state = host.run(["systemctl", "is-active", "etcd.service"])?;
         Ok((state.stdout.trim() == "inactive").then_some(()))
     })
 }
 
-/// One after the other they are missed; refused it is from the first moment on.
+/// The removal is refused at all times, both before and after the dead members are detected.
 fn no_member_is_removed(fleet: &Fleet) -> Result<()> {
     let remove = ["node", "remove", "n3", "--dead", "--yes"];
-    eventually(NOTICED, "two of three to be missed", || {
-        let output = fleet.quorate_output(&remove, SOON)?;
-        let said = format!("{}{}", output.stdout, output.stderr);
-        ensure!(!output.success(), "it was removed: {said}");
-        let numbers = said.contains("1 of 3 voters answer; 2 have to agree");
-        Ok((output.status == QUORUM && numbers).then_some(()))
-    })
+    eventually(
+        NOTICED,
+        "two of three members to be detected as down",
+        || {
+            let output = fleet.quorate_output(&remove, SOON)?;
+            let said = format!("{}{}", output.stdout, output.stderr);
+            ensure!(!output.success(), "it was removed: {said}");
+            let numbers = said.contains("1 of 3 voters answer; 2 have to agree");
+            Ok((output.status == QUORUM && numbers).then_some(()))
+        },
+    )
 }
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_lost_quorum_is_given_up_and_members_join_again() -> Result<()> {
+fn a_lost_quorum_is_recovered_and_members_rejoin() -> Result<()> {
     let mut fleet = fleet(&THREE)?;
     let text = file::etcd(CLUSTER, &hosts(&fleet, &THREE)?, None);
     fleet.apply(&text, FORM)?;
     etcd::put(fleet.node("n3")?, None, "kept", "yes")?;
     let refused = typed(&fleet, "--without n2,n3", CLUSTER)?;
-    ensure!(!refused.success(), "given up with a quorum: {refused:?}");
+    ensure!(
+        !refused.success(),
+        "recovery was allowed despite a quorum: {refused:?}"
+    );
 
     for name in ["n2", "n3"] {
         fleet.node(name)?.power_cut()?;
     }
     no_member_is_removed(&fleet)?;
     let plan = ready(&fleet, &["--without", "n2,n3"])?;
-    ensure!(plan.contains("are lost"), "nothing of what is lost: {plan}");
+    ensure!(
+        plan.contains("are lost"),
+        "the plan does not warn of data loss: {plan}"
+    );
     let mistyped = typed(&fleet, "--without n2,n3", "prud")?;
     ensure!(
         !mistyped.success() && mistyped.stdout.contains("not confirmed"),
@@ -101,15 +111,16 @@ fn a_lost_quorum_is_given_up_and_members_join_again() -> Result<()> {
     recovered(&fleet, "--without n2,n3")?;
     let n1 = fleet.node("n1")?;
     held_voters(n1, &["n1"])?;
-    ensure!(etcd::get(n1, None, "kept")? == "yes", "what was kept");
+    ensure!(etcd::get(n1, None, "kept")? == "yes", "the data was lost");
     etcd::put(n1, None, "after", "alone")?;
 
-    // Both come up as they were, a majority of the old cluster: whom they reach tells them that they are out.
+    // Both boot with their old data and are a majority of the old cluster, but the survivor tells them that they were
+    // removed.
     for name in ["n2", "n3"] {
         fleet.node(name)?.boot()?;
     }
     for name in ["n2", "n3"] {
-        ended(fleet.node(name)?)?;
+        wait_etcd_exited(fleet.node(name)?)?;
     }
     held_voters(fleet.node("n1")?, &["n1"])?;
 
@@ -124,12 +135,12 @@ fn a_lost_quorum_is_given_up_and_members_join_again() -> Result<()> {
     fleet
         .wait_health(CLUSTER, "healthy", SOON)
         .context("after two joined again")?;
-    back_to_an_exported_file(&fleet)
+    restores_an_exported_snapshot(&fleet)
 }
 
-/// Two members and all snapshots on them are lost, and what the third holds is not wanted; the coordinator and the agent of the source
-/// die while it is under way.
-fn back_to_an_exported_file(fleet: &Fleet) -> Result<()> {
+/// Restores an exported snapshot after two members and all stored snapshots are lost; the third member's data is
+/// discarded. The coordinator and the source's agent are killed during the recovery.
+fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
     let nodes = hosts(fleet, &THREE)?;
     etcd::put(nodes[0], None, "saved", "yes")?;
     fleet.quorate(&["snapshot", "create", "--cluster", CLUSTER])?;
@@ -183,6 +194,6 @@ fn back_to_an_exported_file(fleet: &Fleet) -> Result<()> {
         ensure!(found == value, "{key} is {found:?}");
     }
     let aside = holder.ok(["sh", "-c", "ls -d /var/lib/etcd/quorate.before-*"])?;
-    ensure!(!aside.is_empty(), "nothing was kept aside");
+    ensure!(!aside.is_empty(), "the old data directory was not kept");
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }

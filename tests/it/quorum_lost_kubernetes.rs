@@ -1,4 +1,4 @@
-//! The same below real control planes: a survivor carries on, and the cluster goes back to a snapshot.
+//! Recovery from quorum loss with Kubernetes: from a surviving control plane, and from a snapshot.
 
 use crate::dead_kubernetes::with_policy;
 use crate::formation::held_voters;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 const CLUSTER: &str = "prod";
-/// Nodes that stop their own pods are not to get in the way.
+/// Self-fencing must not interfere with the recovery.
 const FENCE: &str = "{policy: fence}";
 const SOON: Duration = Duration::from_secs(60);
 
@@ -20,7 +20,7 @@ fn kubectl(host: &Host, words: &[&str]) -> Result<Output> {
     host.run(kubectl.into_iter().chain(words.iter().copied()))
 }
 
-/// The API server may just have come back.
+/// Retries kubectl, because the API server may have just restarted.
 pub fn done(host: &Host, words: &[&str]) -> Result<String> {
     eventually(SOON, &format!("kubectl {words:?}"), || {
         let output = kubectl(host, words)?;
@@ -65,8 +65,8 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     let said = recovered(&fleet, "--without n2,n3")?;
     let n1 = fleet.node("n1")?;
     held_voters(n1, &["n1"])?;
-    ensure!(holds(n1, "kept")?, "what was kept");
-    // What is left to the operator stands there as a command.
+    ensure!(holds(n1, "kept")?, "the data was lost");
+    // The output has the command that the operator still has to run.
     let command = "kubectl delete node n2 n3";
     ensure!(said.contains(command), "{said}");
     done(n1, &["delete", "node", "n2", "n3", "--ignore-not-found"])?;
@@ -95,7 +95,7 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     let words = format!("--snapshot {id} --from-member n1");
     let plan = ready(&fleet, &["--snapshot", &id, "--from-member", "n1"])?;
     ensure!(plan.contains("has its quorum"), "{plan}");
-    // Its etcd has to end all the same.
+    // The recovery must stop n2's etcd even without a kubelet.
     fleet.node("n2")?.ok(["systemctl", "stop", "kubelet"])?;
     recovered(&fleet, &words)?;
     held_voters(n1, &["n1", "n2"])?;

@@ -1,4 +1,4 @@
-//! A coordinator brought to another machine, and what is saved of a cluster.
+//! Moving the coordinator to another machine, and etcd snapshots.
 
 use crate::formation::{FORM, fleet, fleet_also_at, held_voters, hosts};
 use anyhow::{Context, Result, bail, ensure};
@@ -12,8 +12,8 @@ const BACKUP: &str = "/root/coordinator.backup";
 /// The second coordinator's host.
 const OTHER: &str = "n4";
 
-/// The coordinator's state goes to another machine while the old one keeps running: nodes that are led there obey the new one, the old
-/// one steps back without a hand on it and stays so, and the new one goes on with the cluster.
+/// The coordinator is restored on another machine while the old one keeps running. Redirected nodes obey the new one,
+/// the old one steps down automatically and permanently, and the new one manages the cluster.
 #[test]
 fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
     let fleet = fleet(&["n1", "n2", "n3", OTHER])?;
@@ -37,9 +37,9 @@ fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
     let advertise = format!("{}:7443", new.ip());
     new.ok(["quorate", "restore", BACKUP, "--advertise", &advertise])?;
 
-    // One node is led there by hand and tells the old one; the others are let go by it and led there too.
-    lead(fleet.node("n1")?, &advertise)?;
-    eventually(SOON, "the old one to step back", || {
+    // Redirect one node by hand. It informs the old coordinator, which disconnects the others; redirect them too.
+    redirect(fleet.node("n1")?, &advertise)?;
+    eventually(SOON, "the old coordinator to step down", || {
         let status = fleet.quorate_output(&["status"], SOON)?;
         let said = format!("{}{}", status.stdout, status.stderr);
         Ok(said.contains("SUPERSEDED").then_some(()))
@@ -47,25 +47,32 @@ fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
     let refused = fleet.quorate_output(&["token", "create"], SOON)?;
     ensure!(
         refused.status == 5 && refused.stderr.contains("superseded"),
-        "a change at the old one: {refused:?}"
+        "a change on the old coordinator: {refused:?}"
     );
     old.ok(["systemctl", "restart", "quorate-coordinator"])?;
     for node in ["n2", "n3"] {
-        lead(fleet.node(node)?, &advertise)?;
+        redirect(fleet.node(node)?, &advertise)?;
     }
-    eventually(SOON, "all members at the new one", || {
-        let connected = connected(new)?;
-        Ok(members
-            .iter()
-            .all(|member| connected.iter().any(|name| name == member))
-            .then_some(()))
-    })?;
+    eventually(
+        SOON,
+        "all members to connect to the new coordinator",
+        || {
+            let connected = connected(new)?;
+            Ok(members
+                .iter()
+                .all(|member| connected.iter().any(|name| name == member))
+                .then_some(()))
+        },
+    )?;
     let refused = fleet.quorate_output(&["token", "create"], SOON)?;
     ensure!(refused.status == 5, "after a restart: {refused:?}");
-    ensure!(connected(old)?.is_empty(), "nodes came back to the old one");
+    ensure!(
+        connected(old)?.is_empty(),
+        "nodes reconnected to the old coordinator"
+    );
 
-    // The new one knows the cluster, and changes it.
-    grow(&fleet, new, &text)?;
+    // The new coordinator knows the cluster and accepts its file.
+    apply_on_new_coordinator(&fleet, new, &text)?;
     ensure!(etcd::get(fleet.node("n3")?, None, "before")? == "the move");
     Ok(())
 }
@@ -76,14 +83,14 @@ fn damaged_is_refused(old: &Host, new: &Host) -> Result<()> {
     let refused = new.run(["quorate", "restore", BACKUP])?;
     ensure!(
         refused.status == 1 && refused.stderr.contains("damaged or cut short"),
-        "a backup that was cut short: {refused:?}"
+        "a truncated backup: {refused:?}"
     );
     let config = new.run(["test", "-e", "/etc/quorate/coordinator.yaml"])?;
     ensure!(!config.success(), "it left a configuration behind");
     Ok(())
 }
 
-fn lead(node: &Host, address: &str) -> Result<()> {
+fn redirect(node: &Host, address: &str) -> Result<()> {
     node.ok(["quorate-agent", "coordinator", address]).map(drop)
 }
 
@@ -98,21 +105,24 @@ fn connected(coordinator: &Host) -> Result<Vec<String>> {
         .collect())
 }
 
-/// The same file is nothing to do; artifacts are added again before a further member comes.
-fn grow(fleet: &Fleet, new: &Host, text: &str) -> Result<()> {
+/// Applying the same file on the new coordinator succeeds and keeps the members.
+fn apply_on_new_coordinator(fleet: &Fleet, new: &Host, text: &str) -> Result<()> {
     new.write("/root/cluster.yaml", text, 0o644)?;
     let apply = ["quorate", "apply", "-f", "/root/cluster.yaml", "--yes"];
     let again = new.run_within(FORM, apply)?;
     if !again.success() {
-        bail!("apply at the new one: {again:?}\n{}", fleet.journals());
+        bail!(
+            "apply on the new coordinator: {again:?}\n{}",
+            fleet.journals()
+        );
     }
     held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])
 }
 
-/// Two members save what they hold, by themselves and when asked; Debian's own tool finds the files whole. In the end the coordinator's
-/// machine dies.
+/// Two members take snapshots, on schedule and on request, and Debian's etcdctl verifies them. Finally the
+/// coordinator's machine dies.
 #[test]
-fn snapshots_of_two_members_are_whole_and_agents_find_another_coordinator() -> Result<()> {
+fn two_members_take_valid_snapshots_and_agents_find_another_coordinator() -> Result<()> {
     let fleet = fleet_also_at(&["n1", "n2", "n3"], Some("n3"))?;
     let text = file::etcd("prod", &hosts(&fleet, &["n1", "n2", "n3"])?, None);
     fleet.apply(&text, FORM)?;
@@ -166,11 +176,11 @@ fn snapshots_of_two_members_are_whole_and_agents_find_another_coordinator() -> R
     )?;
     let words = ["env", "ETCDCTL_API=3", "etcdctl", "snapshot", "status"];
     n3.ok(words.into_iter().chain(["/root/prod.db"]))?;
-    found_elsewhere(&fleet, n3)
+    agents_find_second_address(&fleet, n3)
 }
 
-/// The coordinator comes back at the second address that its agents were given, a name, and nobody tells them.
-fn found_elsewhere(fleet: &Fleet, new: &Host) -> Result<()> {
+/// The coordinator is restored at the agents' second address, a DNS name, and they find it without intervention.
+fn agents_find_second_address(fleet: &Fleet, new: &Host) -> Result<()> {
     let old = &fleet.coordinator;
     fleet.quorate(&["backup", BACKUP])?;
     new.write(BACKUP, old.read(BACKUP)?, 0o600)?;
@@ -179,7 +189,7 @@ fn found_elsewhere(fleet: &Fleet, new: &Host) -> Result<()> {
     let advertise = format!("{}:7443", new.name());
     new.ok(["quorate", "restore", BACKUP, "--advertise", &advertise])?;
     let since = Instant::now();
-    eventually(SOON * 2, "all agents to find the new one", || {
+    eventually(SOON * 2, "all agents to find the new coordinator", || {
         let connected = connected(new)?;
         ensure!(connected.len() == 3, "{connected:?}");
         Ok(Some(()))
@@ -193,7 +203,7 @@ fn found_elsewhere(fleet: &Fleet, new: &Host) -> Result<()> {
     })
 }
 
-/// Of no such snapshot, and onto a disk that is full: nothing is left that looks whole.
+/// Exporting an unknown snapshot, or onto a full disk, fails and leaves no file behind.
 fn exports_that_fail(fleet: &Fleet, id: &str) -> Result<()> {
     let unknown = "01JD0000000000000000000000";
     let export = ["snapshot", "export", unknown, "/root/none.db"];
@@ -221,12 +231,12 @@ fn exports_that_fail(fleet: &Fleet, id: &str) -> Result<()> {
     let left = host.ok(["find", "/root/none.db", "/root/small", "-type", "f"]);
     ensure!(
         left.is_err() || left.is_ok_and(|it| it.is_empty()),
-        "something is left"
+        "a failed export left a file behind"
     );
     host.ok(["umount", "/root/small"]).map(drop)
 }
 
-/// Node, file, revision.
+/// The node, path and revision of each snapshot.
 fn snapshots(fleet: &Fleet) -> Result<Vec<(String, String, u64)>> {
     let list = fleet.json(&["snapshot", "list", "--cluster", "prod"])?;
     let all = list["snapshots"].as_array().context("no snapshots")?;

@@ -1,4 +1,4 @@
-//! Members that leave and are replaced while clients call through the load balancer, with the etcd distribution on real hosts.
+//! Removes and replaces etcd members while clients send requests through the load balancer.
 
 use crate::formation::{FORM, balanced, fleet_alone, held_voters, hosts};
 use crate::quorum_lost::{NOTICED, reinstalled};
@@ -9,14 +9,14 @@ use quorate_tests::product::load::{Access, Counts, DENSE, Load, RATE, Target};
 use quorate_tests::product::{Fleet, etcd, file};
 use std::time::Duration;
 
-/// A removal gives connections time, and a machine with two cores takes its own. The longest is a control plane's replacement.
-const LEAVE: Duration = Duration::from_secs(540);
+/// Allows for draining connections on two cores. Replacing a control plane takes longest.
+const REMOVAL: Duration = Duration::from_secs(540);
 
 fn node(fleet: &Fleet, words: &[&str]) -> Result<Output> {
     let mut command = vec!["node"];
     command.extend(words);
     command.extend(["--yes", "--progress", "plain"]);
-    fleet.quorate_output(&command, LEAVE)
+    fleet.quorate_output(&command, REMOVAL)
 }
 
 pub fn done(fleet: &Fleet, words: &[&str]) -> Result<Output> {
@@ -32,15 +32,15 @@ pub fn done(fleet: &Fleet, words: &[&str]) -> Result<Output> {
     Ok(output)
 }
 
-/// A watch goes through one member and ends with it; requests do not.
+/// Checks that no request failed. Watches may end, because each is tied to one member.
 pub fn none_failed(counts: &Counts) -> Result<()> {
     println!("{counts}");
-    ensure!(counts.failed == 0, "clients noticed: {counts}");
+    ensure!(counts.failed == 0, "requests failed: {counts}");
     ensure!(counts.ok >= SOME, "too few requests: {counts}");
     Ok(())
 }
 
-/// Storage is well while this is there.
+/// The storage check passes while this file exists.
 const STORAGE_OK: &str = "/run/storage-ok";
 
 pub fn text(fleet: &Fleet, members: &[&str]) -> Result<String> {
@@ -49,11 +49,11 @@ pub fn text(fleet: &Fleet, members: &[&str]) -> Result<String> {
     Ok(file::etcd(CLUSTER, &members, Some(lb)) + &check)
 }
 
-/// It is held back while storage says no, still serves, and goes on once that says yes.
-fn leaves_once_storage_is_well(fleet: &Fleet, goes: &str, all: &[&str]) -> Result<Output> {
+/// The member keeps serving while the storage check fails, and is removed once it passes.
+fn removed_once_storage_is_healthy(fleet: &Fleet, goes: &str, all: &[&str]) -> Result<Output> {
     let begun = fleet.quorate(&["node", "remove", goes, "--yes", "--no-wait"])?;
     let why = format!("storage cannot do without {goes}: it ended with 1");
-    eventually(ANSWERED, "storage to hold it back", || {
+    eventually(ANSWERED, "the storage check to block the removal", || {
         let status = fleet.status(CLUSTER)?;
         let waits = status["waiting_on"].to_string();
         Ok(waits.contains(&why).then_some(()))
@@ -63,30 +63,30 @@ fn leaves_once_storage_is_well(fleet: &Fleet, goes: &str, all: &[&str]) -> Resul
         fleet.node(member)?.write(STORAGE_OK, "", 0o644)?;
     }
     let watched =
-        fleet.quorate_output(&["operation", "watch", begun.trim(), "--verbose"], LEAVE)?;
+        fleet.quorate_output(&["operation", "watch", begun.trim(), "--verbose"], REMOVAL)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
     Ok(watched)
 }
 
-/// The same file, as an operator would edit it.
+/// The cluster file without this node.
 fn without(text: &str, node: &str) -> String {
     let named = format!("{{name: {node},");
     let lines = text.lines().filter(|line| !line.contains(&named));
     lines.map(|line| format!("{line}\n")).collect()
 }
 
-/// As the agents themselves told it: the leader, and these many others, held their clients meanwhile.
+/// Checks in the agents' log lines that the leader transferred leadership while `others` members paused their clients.
 pub fn handed_over(output: &Output, others: usize) -> Result<()> {
     let said = format!("{}{}", output.stdout, output.stderr);
     let held = said.matches("held its clients for").count();
     ensure!(
         said.contains("handed the leadership to") && held == others,
-        "{held} of {others} held their clients: {said}"
+        "{held} of {others} paused their clients: {said}"
     );
     Ok(())
 }
 
-/// The name of the member that leads, as etcd itself says.
+/// The name of the leader, according to etcd.
 pub fn leader(host: &Host) -> Result<String> {
     let status = etcd::etcdctl(
         host,
@@ -102,7 +102,7 @@ pub fn leader(host: &Host) -> Result<String> {
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn the_leader_leaves_comes_back_and_a_dead_member_is_replaced() -> Result<()> {
+fn the_leader_is_removed_and_rejoins_and_a_dead_member_is_replaced() -> Result<()> {
     let mut fleet = fleet_alone(&["n1", "n2", "n3", "lb1"])?;
     let three = ["n1", "n2", "n3"];
     let whole = text(&fleet, &three)?;
@@ -113,41 +113,41 @@ fn the_leader_leaves_comes_back_and_a_dead_member_is_replaced() -> Result<()> {
 
     let goes = leader(fleet.node("n2")?)?;
     let stay: Vec<&str> = three.into_iter().filter(|it| *it != goes).collect();
-    println!("{goes} leads, and leaves");
-    // Not only behind the load balancer: writes that followers have forwarded are what a change of the leader loses.
+    println!("removing the leader, {goes}");
+    // Also write to the followers directly, because a leader change loses the writes that they have forwarded.
     for member in hosts(&fleet, &stay)? {
         load.through(&Target::ip(member, 2379))?;
     }
-    // It changes within milliseconds.
+    // The leadership transfer takes only milliseconds.
     load.at_rate(DENSE);
-    let output = leaves_once_storage_is_well(&fleet, &goes, &three)?;
+    let output = removed_once_storage_is_healthy(&fleet, &goes, &three)?;
     load.at_rate(RATE);
     handed_over(&output, stay.len())?;
     let said = format!("{}{}", output.stdout, output.stderr);
     ensure!(said.contains("all requests were answered"), "{said}");
     held_voters(fleet.node(stay[0])?, &stay)?;
     load.answered(SOME, ANSWERED)?;
-    none_failed(&load.counts()).context("the leader left")?;
+    none_failed(&load.counts()).context("removing the leader")?;
     let left = fleet.node(&goes)?;
     let data = left.run(["test", "-e", "/var/lib/etcd/member"])?;
     ensure!(!data.success(), "its data is still there");
 
-    // A file without it does nothing; enrolled anew and with it in the file, it is a member again.
+    // A file without the node changes nothing. Once the node is enrolled again and in the file, it rejoins.
     let output = fleet.apply(&without(&whole, &goes), FORM)?;
     crate::formation::says_nothing_to_do(&output)?;
     fleet.enroll_again(left)?;
     fleet.apply(&whole, FORM)?;
     held_voters(fleet.node("n1")?, &three)?;
     load.answered(SOME, ANSWERED)?;
-    none_failed(&load.counts()).context("it came back")?;
+    none_failed(&load.counts()).context("rejoining")?;
 
-    // A host that lost its power: the load balancer's own checks find out, which may cost what was under way there.
+    // Stop the load: until the load balancer's health checks detect the power loss, requests to that host may fail.
     load.finish()?;
     fleet.dies_with_a_word(fleet.node("n3")?)?;
     fleet.add(&["n4"])?;
-    eventually(NOTICED, "n3 to be missed", || {
+    eventually(NOTICED, "n3 to be detected as down", || {
         let words = ["node", "remove", "n3", "--dead", "--dry-run"];
-        let output = fleet.quorate_output(&words, LEAVE)?;
+        let output = fleet.quorate_output(&words, REMOVAL)?;
         ensure!(output.success(), "{}", output.stdout);
         Ok(Some(()))
     })?;
@@ -164,11 +164,11 @@ fn the_leader_leaves_comes_back_and_a_dead_member_is_replaced() -> Result<()> {
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.finish()?).context("a dead member was replaced")?;
     fleet.wait_health(CLUSTER, "healthy", NOTICED)?;
-    the_first_one_is_reinstalled(&mut fleet)
+    bootstrap_node_is_reinstalled(&mut fleet)
 }
 
-/// The member that formed the cluster gives its place to a fresh machine of its own name and address.
-fn the_first_one_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
+/// The bootstrap node is replaced by a fresh machine with the same name and address.
+fn bootstrap_node_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
     let before = fleet.node("n1")?.ip();
     etcd::put(fleet.node("n2")?, None, "kept", "yes")?;
     let access = Access::etcd(fleet, CLUSTER)?;
@@ -182,7 +182,7 @@ fn the_first_one_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
     held_voters(fleet.node("n2")?, &["n2", "n4"])?;
     reinstalled(fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == before, "it has another address");
-    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], LEAVE)?;
+    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], REMOVAL)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
     held_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     ensure!(etcd::get(fleet.node("n1")?, None, "kept")? == "yes");
@@ -190,9 +190,10 @@ fn the_first_one_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
     none_failed(&load.finish()?).context("the first member was reinstalled")
 }
 
-/// Its certificate is taken back last: whoever is enrolled before would be the one that goes.
+/// Waits for the last step, which revokes the node's certificate. A machine that enrolled earlier would be revoked
+/// instead.
 pub fn has_left(fleet: &Fleet, name: &str) -> Result<()> {
-    eventually(LEAVE, &format!("{name} to leave"), || {
+    eventually(REMOVAL, &format!("{name} to be removed"), || {
         let nodes = fleet.json(&["nodes"])?;
         let nodes = nodes["nodes"].as_array().context("no nodes")?;
         let stays = nodes

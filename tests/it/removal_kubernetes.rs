@@ -1,5 +1,4 @@
-//! Control planes and workers of real Kubernetes that leave and are replaced, while clients read, write and watch through the load
-//! balancer.
+//! Removes and replaces Kubernetes nodes while clients read, write and watch through the load balancer.
 
 use crate::formation::held_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
@@ -16,12 +15,12 @@ use std::time::Duration;
 
 const CLUSTER: &str = "prod";
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
-/// An election that was asked for takes milliseconds.
+/// A requested leadership transfer takes milliseconds.
 const LEADS: Duration = Duration::from_secs(20);
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
+fn control_planes_and_a_worker_are_removed_and_replaced() -> Result<()> {
     let mut fleet = fleet(&["n1", "n2", "n3", "w1", "lb"])?;
     let whole = kubernetes::file(&fleet, CLUSTER, &MEMBERS, &["w1"], Some("lb"))?;
     fleet.apply(&whole, FORM)?;
@@ -31,35 +30,36 @@ fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(&balancer))?;
     load.answered(SOME, ANSWERED)?;
 
-    // The founder, which leads etcd too.
+    // Make the bootstrap node the etcd leader too.
     lead(&fleet, "n1")?;
-    // With more, two cores send less than half of the requests that are to meet the moment of the hand-over.
+    // With more handshakes, two cores send less than half of the requests needed to hit the leadership transfer.
     load.handshake_every(10.try_into()?);
     load.at_rate(DENSE);
     let output = done(&fleet, &["remove", "n1", "--verbose"])?;
     load.at_rate(RATE);
     handed_over(&output, 2)?;
     load.answered(SOME, ANSWERED)?;
-    none_failed(&load.counts()).context("the first control plane left")?;
+    none_failed(&load.counts()).context("removing the first control plane")?;
     held_voters(fleet.node("n2")?, &["n2", "n3"])?;
     listed(&fleet, &["n2", "n3", "w1"])?;
 
     fleet.enroll_again(fleet.node("n1")?)?;
     fleet.apply(&whole, FORM)?;
     load.answered(SOME, ANSWERED)?;
-    none_failed(&load.counts()).context("it came back")?;
+    none_failed(&load.counts()).context("rejoining")?;
     held_voters(fleet.node("n2")?, &MEMBERS)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1"])?;
 
     done(&fleet, &["remove", "w1"])?;
     load.answered(SOME, ANSWERED)?;
-    none_failed(&load.finish()?).context("a worker left")?;
+    none_failed(&load.finish()?).context("removing a worker")?;
     listed(&fleet, &MEMBERS)?;
 
-    // A host that lost its power. The load balancer's own checks find out, which may cost what was under way there.
+    // The load is stopped: until the load balancer's health checks detect the power loss, requests to that host may
+    // fail.
     fleet.node("n3")?.power_cut()?;
     fleet.add(&["n4"])?;
-    eventually(NOTICED, "n3 to be missed", || {
+    eventually(NOTICED, "n3 to be detected as down", || {
         let words = ["node", "remove", "n3", "--dead", "--dry-run"];
         let output = fleet.quorate_output(&words, NOTICED)?;
         ensure!(output.success(), "{}", output.stdout);
@@ -67,7 +67,7 @@ fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
     })?;
     let load = Load::start(&fleet.lab, access, std::slice::from_ref(&balancer))?;
     let address = fleet.node("n4")?.ip().to_string();
-    replaced_although_all_die(&fleet, &["n3", "n4", "--address", &address, "--dead"])?;
+    replaced_despite_crashes(&fleet, &["n3", "n4", "--address", &address, "--dead"])?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.finish()?).context("a dead control plane was replaced")?;
     held_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
@@ -76,7 +76,7 @@ fn control_planes_and_a_worker_leave_and_are_replaced() -> Result<()> {
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn living_control_planes_are_replaced_unnoticed() -> Result<()> {
+fn running_control_planes_are_replaced_without_failed_requests() -> Result<()> {
     let mut fleet = fleet(&["n1", "n2", "n3", "n4", "lb"])?;
     fleet.apply(
         &kubernetes::file(&fleet, CLUSTER, &MEMBERS, &[], Some("lb"))?,
@@ -88,7 +88,7 @@ fn living_control_planes_are_replaced_unnoticed() -> Result<()> {
     load.handshake_every(10.try_into()?);
     load.answered(SOME, ANSWERED)?;
 
-    // The founder, by a fresh machine of its own name and address.
+    // Replace the bootstrap node by a fresh machine with the same name and address.
     let address = fleet.node("n1")?.ip();
     let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
     has_left(&fleet, "n1")?;
@@ -103,15 +103,15 @@ fn living_control_planes_are_replaced_unnoticed() -> Result<()> {
     let address = fleet.node("n4")?.ip().to_string();
     done(&fleet, &["replace", "n3", "n4", "--address", &address])?;
     load.answered(SOME, ANSWERED)?;
-    none_failed(&load.finish()?).context("another machine took the place of one")?;
+    none_failed(&load.finish()?).context("replacing a control plane by another machine")?;
     held_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     listed(&fleet, &["n1", "n2", "n4"])?;
-    leaves_without_its_kubelet(&fleet, "n4")?;
+    removed_without_its_kubelet(&fleet, "n4")?;
     listed(&fleet, &["n1", "n2"])
 }
 
-/// Nobody tells that its pod has ended.
-fn leaves_without_its_kubelet(fleet: &Fleet, name: &str) -> Result<()> {
+/// With the kubelet stopped, the termination of the node's pod is never confirmed.
+fn removed_without_its_kubelet(fleet: &Fleet, name: &str) -> Result<()> {
     let other = fleet.node("n2")?;
     let image = kubernetes::sandbox_image()?;
     let there = json!({"spec": {"nodeName": name, "terminationGracePeriodSeconds": 1}}).to_string();
@@ -127,13 +127,14 @@ fn leaves_without_its_kubelet(fleet: &Fleet, name: &str) -> Result<()> {
     done(fleet, &["remove", name]).map(drop)
 }
 
-/// The coordinator and all agents, while the successor is a learner. Nobody lends a hand.
-fn replaced_although_all_die(fleet: &Fleet, words: &[&str]) -> Result<()> {
+/// The coordinator and all agents are killed while the replacement is a learner. The operation finishes without
+/// intervention.
+fn replaced_despite_crashes(fleet: &Fleet, words: &[&str]) -> Result<()> {
     let command = ["node", "replace", "--yes", "--no-wait"];
     let command: Vec<&str> = command.iter().chain(words).copied().collect();
     let operation = fleet.quorate(&command)?;
     let n1 = fleet.node("n1")?;
-    eventually(FORM, "the successor to be a learner", || {
+    eventually(FORM, "the replacement to be a learner", || {
         let members = etcd::members(n1)?;
         Ok(members.iter().any(|it| it.learner).then_some(()))
     })?;
@@ -155,15 +156,15 @@ pub fn lead(fleet: &Fleet, name: &str) -> Result<()> {
         return Ok(());
     }
     let members = etcd::members(host)?;
-    let heir = members.iter().find(|member| member.name == name);
-    let id = format!("{:x}", heir.context("it is no member")?.id);
+    let target = members.iter().find(|member| member.name == name);
+    let id = format!("{:x}", target.context("the node is not an etcd member")?.id);
     etcd::etcdctl(fleet.node(&now)?, None, &["move-leader", &id])?;
     eventually(LEADS, &format!("{name} to lead"), || {
         Ok((leader(host)? == name).then_some(()))
     })
 }
 
-/// Node objects, whatever their state.
+/// Checks that exactly these Node objects exist, ready or not.
 fn listed(fleet: &Fleet, names: &[&str]) -> Result<()> {
     let nodes = kubernetes::nodes(fleet.node("n2")?)?;
     let mut listed: Vec<String> = nodes.into_iter().map(|node| node.0).collect();

@@ -1,4 +1,4 @@
-//! Endpoints that move while clients call: no request fails, no watch ends, and nothing of the old one is left.
+//! Rotates endpoints under load. No request fails, no watch ends, and no reference to the old endpoint remains.
 
 use crate::formation::{FORM, fleet_alone, hosts};
 use anyhow::{Result, ensure};
@@ -10,12 +10,12 @@ use std::time::Duration;
 
 pub const CLUSTER: &str = "prod";
 pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
-/// As many as [`SOME`] take a second and a half, on a machine that does nothing else.
+/// [`SOME`] requests take a second and a half on an idle machine.
 pub const ANSWERED: Duration = Duration::from_secs(30);
-/// Enough to have gone through every address, kept connection and member many times.
+/// Enough requests to use every address, persistent connection and member many times.
 pub const SOME: u64 = 150;
 
-/// Three members and two load balancers, at this endpoint.
+/// A cluster file with three members and two load balancers, at this endpoint.
 pub fn behind(fleet: &Fleet, endpoint: &Target) -> Result<String> {
     let members = hosts(fleet, &MEMBERS)?;
     let balancers = hosts(fleet, &["lb1", "lb2"])?;
@@ -32,8 +32,7 @@ pub fn balancer(fleet: &Fleet, name: &str) -> Result<Target> {
     Ok(Target::ip(fleet.node(name)?, 2379))
 }
 
-/// Clients call both addresses for as long as both are to serve: from the moment when the new one is proven, until everything has moved
-/// and they leave the old one.
+/// Clients use both addresses for as long as both must serve: from when the new one is verified until the soak starts.
 pub fn move_clients(fleet: &Fleet, load: &Load, from: &Target, to: &Target) -> Result<()> {
     endpoint::reached(fleet, CLUSTER, "switch")?;
     load.through(to)?;
@@ -46,23 +45,26 @@ pub fn leave(load: &Load, from: &Target) -> Result<()> {
     load.not_through(from)
 }
 
-/// The certificates of all members, exactly: good for the new name, and for the old one only where it is the member's own address.
+/// Every member's certificate covers the new name, and covers the old one only if that is the member's own address.
 pub fn names(fleet: &Fleet, access: &Access, new: &Target, old: &Target) -> Result<()> {
     for member in hosts(fleet, &MEMBERS)? {
         let at = SocketAddr::from((member.ip(), access.port()));
         let serves = |name: &str| serves_as(&fleet.lab, access, at, name);
         let own = |target: &Target| target.host == member.ip().to_string();
-        ensure!(serves(&new.host)?, "{member} is not good for {new}");
+        ensure!(
+            serves(&new.host)?,
+            "the certificate of {member} does not cover {new}"
+        );
         ensure!(
             serves(&old.host)? == own(old),
-            "{member} and {old}: kept though dropped, or its own lost"
+            "{member} kept the dropped {old}, or lost its own address"
         );
         ensure!(serves(member.name())?, "{member} has lost its own name");
     }
     Ok(())
 }
 
-/// From `from` to `to` with clients on both; the old one is dropped when they have left it.
+/// Rotates from `from` to `to` with clients on both, and drops the old address once they have left it.
 pub fn rotate(
     fleet: &Fleet,
     access: &Access,
@@ -100,11 +102,11 @@ fn an_endpoint_moves_between_a_member_load_balancers_and_names() -> Result<()> {
     );
     let access = Access::etcd(&fleet, CLUSTER)?;
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(&n1))?;
-    // They come beside the endpoint, which stays.
+    // Adding the load balancers does not change the endpoint.
     fleet.apply(&behind(&fleet, &n1)?, FORM)?;
     endpoint::wait_in_line(&fleet, CLUSTER, &n1)?;
 
-    // By itself: the soak is over when nothing has dialled the old one for a while, and no test says so.
+    // The soak ends automatically once nothing has connected to the old address for a while.
     println!("{n1} -> {lb1}");
     let operation = endpoint::begin(&fleet, CLUSTER, &lb1, "5s")?;
     move_clients(&fleet, &load, &n1, &lb1)?;
@@ -123,7 +125,7 @@ fn an_endpoint_moves_between_a_member_load_balancers_and_names() -> Result<()> {
     rotate(&fleet, &access, &load, &one, &two)?;
     unharmed(&load.finish()?, SOME)?;
 
-    // The file may now say what is; the earlier address would be refused.
+    // Update the file to the new endpoint. The old address would be refused.
     fleet.apply(&behind(&fleet, &two)?, FORM)?;
     endpoint::wait_in_line(&fleet, CLUSTER, &two)
 }

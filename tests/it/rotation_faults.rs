@@ -1,4 +1,5 @@
-//! Rotations that are taken back, that miss a member, and whose coordinator and agents die.
+//! Rotations that are rolled back, that run while a member is down, and during which the coordinator and agents are
+//! killed.
 
 use crate::certificates;
 use crate::formation::{FORM, fleet_alone};
@@ -12,9 +13,9 @@ use quorate_tests::product::{Fleet, endpoint, etcd};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// Health checks of a load balancer, and a daemon's return.
+/// Time for a load balancer's health checks, or for a daemon to restart.
 const BACK: Duration = Duration::from_secs(90);
-/// Longer than a load balancer takes to leave out a member that fails its checks, so that none of an election shows later.
+/// Longer than a load balancer takes to mark a backend down, so that an election has no delayed effect.
 const STEADY: Duration = Duration::from_secs(5);
 
 /// Three members, formed behind the first of two load balancers.
@@ -47,27 +48,27 @@ impl Scene {
         )
     }
 
-    /// All in line with `now`, nothing left of `gone`.
+    /// Waits until all endpoint references point to `now`, and checks that no certificate keeps `gone`.
     fn settled(&self, now: &Target, gone: &Target) -> Result<()> {
         endpoint::wait_in_line(&self.fleet, CLUSTER, now)?;
         names(&self.fleet, &self.access, now, gone)
     }
 }
 
-/// One cluster, formed once.
+/// All cases share one cluster.
 #[test]
 #[ignore = "runs in tests/run full"]
-fn an_endpoint_moves_whatever_happens_and_certificates_change() -> Result<()> {
+fn rotation_survives_faults_and_certificates_change_under_load() -> Result<()> {
     let scene = Scene::new()?;
     whatever_happens(&scene)?;
     certificates::change_while_clients_call(&scene.fleet, &scene.access, &scene.one)
         .context("certificates")
 }
 
-/// Each begins at the first load balancer, and ends there.
+/// Each case starts and ends with the endpoint on the first load balancer.
 pub fn whatever_happens(scene: &Scene) -> Result<()> {
     rolled_back_from_every_stage(scene).context("rolling back")?;
-    both_die_in_every_stage(scene).context("deaths")?;
+    both_die_in_every_stage(scene).context("crashes")?;
     members_are_off(scene).context("a member that is off")
 }
 
@@ -79,7 +80,7 @@ fn rolled_back_from_every_stage(scene: &Scene) -> Result<()> {
         let seen = endpoint::reached(fleet, CLUSTER, stage)?;
         let moved = seen != "accept";
         if moved {
-            // Some clients call the new address already, and move back only once they can.
+            // Some clients already use the new address, and move back only after the rollback.
             load.through(two)?;
             load.answered(SOME, ANSWERED)?;
         }
@@ -103,7 +104,8 @@ fn rolled_back_from_every_stage(scene: &Scene) -> Result<()> {
     unharmed(&counts, SOME)
 }
 
-/// Off, the others have a leader again, and load balancers send everything to these: while they elected one, they were left out too.
+/// Cuts the host's power. Waits until the other members have a leader and the load balancers forward to all of them
+/// again, because they fail health checks during the election.
 fn power_off(fleet: &Fleet, host: &Host) -> Result<()> {
     host.power_cut()?;
     let mut others: Vec<&str> = MEMBERS.into_iter().filter(|m| *m != host.name()).collect();
@@ -115,24 +117,28 @@ fn power_off(fleet: &Fleet, host: &Host) -> Result<()> {
         })?;
     }
     let mut since = None;
-    eventually(BACK, &format!("only {others:?} to be called"), || {
-        if let Err(error) = called(fleet, &others) {
-            since = None;
-            return Err(error);
-        }
-        let steady = since.get_or_insert_with(Instant::now).elapsed() >= STEADY;
-        Ok(steady.then_some(()))
-    })
+    eventually(
+        BACK,
+        &format!("only {others:?} to be up in the load balancers"),
+        || {
+            if let Err(error) = ensure_backends(fleet, &others) {
+                since = None;
+                return Err(error);
+            }
+            let steady = since.get_or_insert_with(Instant::now).elapsed() >= STEADY;
+            Ok(steady.then_some(()))
+        },
+    )
 }
 
-fn called(fleet: &Fleet, members: &[&str]) -> Result<()> {
+fn ensure_backends(fleet: &Fleet, members: &[&str]) -> Result<()> {
     let status = fleet.status(CLUSTER)?;
     let balancers = status["load_balancers"].as_array().context("none")?;
     let serves = |balancer: &&Value| {
         let backends = balancer["backends"].as_array();
         backends.is_some_and(|all| all.iter().any(|one| one["frontend"] == "api"))
     };
-    // One that the endpoint has left serves nothing any more.
+    // A load balancer that no longer has the endpoint has no API frontend.
     let serving: Vec<&Value> = balancers.iter().filter(serves).collect();
     ensure!(!serving.is_empty(), "{balancers:?}");
     for balancer in serving {
@@ -148,7 +154,7 @@ fn called(fleet: &Fleet, members: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The rotation has come as far as it can without this node, and says so.
+/// Waits until the rotation reports that it is blocked by this node.
 fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
     eventually(BACK, &format!("the drop to wait for {host}"), || {
         let rotation = endpoint::show(fleet, CLUSTER)?["rotation"].take();
@@ -165,12 +171,12 @@ fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
     })
 }
 
-/// A member that is off holds up the drop, and nothing else.
+/// A member that is down blocks only the drop stage.
 fn members_are_off(scene: &Scene) -> Result<()> {
     let (fleet, one, two) = (&scene.fleet, &scene.one, &scene.two);
     let (n2, n3) = (fleet.node("n2")?, fleet.node("n3")?);
 
-    // The operator's word: not waited for, brought along when it is back.
+    // With --without-absent the rotation finishes, and the member is updated when it returns.
     power_off(fleet, n3)?;
     let load = scene.load(one)?;
     let operation = endpoint::begin(fleet, CLUSTER, two, "1s")?;
@@ -183,7 +189,7 @@ fn members_are_off(scene: &Scene) -> Result<()> {
     scene.settled(two, one).context("after n3 came back")?;
     unharmed(&load.finish()?, SOME)?;
 
-    // Without it: the drop goes on by itself once the member is back.
+    // Without the flag, the drop continues automatically once the member returns.
     power_off(fleet, n2)?;
     let load = scene.load(two)?;
     let operation = endpoint::begin(fleet, CLUSTER, one, "1s")?;
@@ -208,8 +214,8 @@ pub fn kill_agents(fleet: &Fleet) -> Result<()> {
     run.try_for_each(|host| kill(host, "quorate-agent.service"))
 }
 
-/// The coordinator and all agents die by turns, so that after two moves each has died in every stage. Agents whose coordinator dies again
-/// and again come back later each time, up to ten seconds.
+/// The coordinator and all agents are killed in turn, so that after two rotations each was killed in every stage.
+/// Agents back off for up to ten seconds when the coordinator dies repeatedly.
 fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
     let fleet = &scene.fleet;
     let victims: [(&str, &dyn Fn() -> Result<()>); 2] = [
@@ -236,7 +242,7 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             one_dies(turn, &seen)?;
         }
         leave(&load, from)?;
-        // Its answer may be lost with the coordinator; the word itself is not.
+        // The reply may be lost when the coordinator is killed, but the request is persisted.
         let background = [
             "quorate",
             "endpoint",
@@ -246,7 +252,7 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             "--yes",
             "--no-wait",
         ];
-        let dropped = eventually(BACK, "the drop to be taken", || {
+        let dropped = eventually(BACK, "the drop to be accepted", || {
             fleet.coordinator.ok(background).map(Some)
         });
         dropped?;
@@ -257,7 +263,7 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
         endpoint::finish(fleet, &operation)?;
         scene
             .settled(to, from)
-            .with_context(|| format!("after deaths on the way to {to}"))?;
+            .with_context(|| format!("after crashes during the rotation to {to}"))?;
         let counts = load.finish()?;
         println!("{from} -> {to}: {counts}");
         unharmed(&counts, SOME)?;

@@ -1,4 +1,4 @@
-//! The same on real Kubernetes: kubelets, kube-proxy, kubeconfigs and what joins afterwards.
+//! Endpoint rotation with Kubernetes: kubelets, kube-proxy, kubeconfigs, and nodes that join afterwards.
 
 use crate::certificates;
 use crate::formation::held_voters;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const CLUSTER: &str = "prod";
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
-/// A kubelet's and kube-proxy's reconnecting, after they were told to.
+/// Time for a kubelet and kube-proxy to reconnect after being reconfigured.
 const RECONNECT: Duration = Duration::from_secs(60);
 const JOIN: Duration = Duration::from_secs(180);
 const JOIN_LINE: [&str; 4] = ["kubeadm", "token", "create", "--print-join-command"];
@@ -59,7 +59,7 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
         endpoint::finish(&fleet, &operation)?;
         endpoint::wait_in_line(&fleet, CLUSTER, to)?;
         names(&fleet, &access, to, from)?;
-        by_its_usual_name(&fleet, &access)?;
+        serves_default_service_name(&fleet, &access)?;
         let kubelet = w1.read_text("/etc/kubernetes/kubelet.conf")?;
         ensure!(
             kubelet.contains(&format!("server: https://{to}")),
@@ -74,25 +74,25 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
     unharmed(&counts, SOME)?;
     held_voters(n1, &MEMBERS)?;
 
-    // The same machinery renews what kubeadm made.
+    // Renewal also works for the certificates that kubeadm created.
     let before = certificates::serials(&fleet, CLUSTER)?;
     certificates::change(&fleet, &["renew"])?;
     certificates::all_new(&before, &certificates::serials(&fleet, CLUSTER)?)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1"])?;
 
-    // What joins now is told the new endpoint: by quorate, and by kubeadm itself.
+    // Nodes that join now get the new endpoint, both from quorate and from kubeadm.
     fleet.apply(&file(&lb2, &["w1", "w2"], &BALANCERS)?, FORM)?;
     let reissued = handed_out.replace(&own.to_string(), &lb2.to_string());
     join_by_hand(&fleet, &lb2, &reissued)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1", "w2", "w3"])?;
     approved(n1, &["n1", "n2", "n3", "w1", "w2"])?;
-    // Nobody would bring it along.
+    // quorate does not manage w3, so later rotations would not update it.
     kubernetes::kubectl(n1, &["delete", "node", "w3"])?;
-    stray_is_repaired(&fleet, &lb1, &lb2)?;
+    stale_reference_is_repaired(&fleet, &lb1, &lb2)?;
     from_name_to_name(&fleet, &access, &lb2)
 }
 
-fn stray_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Result<()> {
+fn stale_reference_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Result<()> {
     const FILE: &str = "/etc/kubernetes/kubelet.conf";
     let w1 = fleet.node("w1")?;
     let right = w1.read_text(FILE)?;
@@ -101,7 +101,7 @@ fn stray_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Result<()> {
         right.replace(&now.to_string(), &old.to_string()),
         0o600,
     )?;
-    eventually(RECONNECT, "the stray to be noticed", || {
+    eventually(RECONNECT, "the stale kubeconfig to be detected", || {
         Ok(endpoint::in_line(&endpoint::show(fleet, CLUSTER)?, now).err())
     })?;
     endpoint::change(fleet, CLUSTER, &["repair"])?;
@@ -128,10 +128,10 @@ fn from_name_to_name(fleet: &Fleet, access: &Access, from: &Target) -> Result<()
     unharmed(&load.finish()?, SOME)
 }
 
-/// Rollbacks, deaths, an absent control plane, and a name with another port: the etcd distribution's tests, on real Kubernetes.
+/// The cases of [`crate::rotation_faults`] with Kubernetes, and a rotation to a DNS name with another port.
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_control_plane_moves_whatever_happens_meanwhile() -> Result<()> {
+fn a_kubernetes_rotation_survives_faults() -> Result<()> {
     let fleet = fleet(&["n1", "n2", "n3", "w1", "lb1", "lb2"])?;
     let target = |name: &str| anyhow::Ok(Target::ip(fleet.node(name)?, 6443));
     let (one, two) = (target("lb1")?, target("lb2")?);
@@ -169,7 +169,7 @@ fn a_control_plane_moves_whatever_happens_meanwhile() -> Result<()> {
     all_ready(fleet, &all)
 }
 
-fn by_its_usual_name(fleet: &Fleet, access: &Access) -> Result<()> {
+fn serves_default_service_name(fleet: &Fleet, access: &Access) -> Result<()> {
     for member in MEMBERS {
         let member = fleet.node(member)?;
         let at = SocketAddr::from((member.ip(), access.port()));
@@ -181,7 +181,7 @@ fn by_its_usual_name(fleet: &Fleet, access: &Access) -> Result<()> {
     Ok(())
 }
 
-/// Kubelets' requests for serving certificates: of the cluster file's nodes, and of no other.
+/// Kubelet serving CSRs are approved for the nodes in the cluster file, and for no others.
 fn approved(n1: &Host, nodes: &[&str]) -> Result<()> {
     eventually(RECONNECT, "serving certificates", || {
         let text = kubernetes::kubectl(n1, &["get", "csr", "-o", "json"])?;
@@ -205,20 +205,21 @@ fn approved(n1: &Host, nodes: &[&str]) -> Result<()> {
     })
 }
 
-/// Its programs talk to the new address, and to the old one no more. A control plane's kubelet calls its own API server.
+/// Waits until the node's components connect only to the new address. A control plane's kubelet uses its own API
+/// server.
 fn moved(node: &Host, from: &Target, to: &Target, kubelet: bool) -> Result<()> {
     let mut wanted = vec!["kube-proxy"];
     wanted.extend(kubelet.then_some("kubelet"));
-    eventually(RECONNECT, &format!("{node} to call {to}"), || {
+    eventually(RECONNECT, &format!("{node} to connect to {to}"), || {
         let now = callers(node, to)?;
         let missing = wanted.iter().find(|program| !now.contains(**program));
         if let Some(program) = missing {
-            bail!("{program} does not: {now}");
+            bail!("{program} is not connected: {now}");
         }
         let before = callers(node, from)?;
         let left = wanted.iter().find(|program| before.contains(**program));
         if let Some(program) = left {
-            bail!("{program} still calls {from}: {before}");
+            bail!("{program} is still connected to {from}: {before}");
         }
         Ok(Some(()))
     })
@@ -229,7 +230,7 @@ fn callers(node: &Host, target: &Target) -> Result<String> {
     node.ok(["ss", "-Htnp", "state", "established", "dst", &to])
 }
 
-/// An administrator's fresh machine, with the line that kubeadm prints.
+/// Joins a fresh machine with the command that kubeadm prints.
 fn join_by_hand(fleet: &Fleet, endpoint: &Target, reissued: &str) -> Result<()> {
     let host = fleet.lab.host("w3")?;
     by_hand::prepare_worker(&host)?;
@@ -238,7 +239,7 @@ fn join_by_hand(fleet: &Fleet, endpoint: &Target, reissued: &str) -> Result<()> 
         shown.contains(&format!("kubeadm join {endpoint}")),
         "{shown}"
     );
-    // It finds the cluster, proves it and reads its configuration.
+    // The preflight phase discovers the cluster, verifies it and reads its configuration.
     let trial = [
         "kubeadm",
         "join",
@@ -265,7 +266,7 @@ fn join_by_hand(fleet: &Fleet, endpoint: &Target, reissued: &str) -> Result<()> 
     let kubelet = kubelet.context("w3 has no kubelet.conf")?;
     ensure!(
         kubelet.contains(&endpoint.to_string()),
-        "w3 calls another endpoint"
+        "w3 uses another endpoint"
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The lab itself: every other test relies on what is shown here.
+//! Tests the lab itself, on which all other host tests rely.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -9,7 +9,7 @@ use quorate_tests::lab::{Host, Lab, eventually};
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// Takes connections and holds them; perl is the one thing a fresh Debian can do that with.
+/// Accepts connections and keeps them open. Perl is the only suitable tool on a fresh Debian.
 const SERVE: &str = "
     my $port = IO::Socket::INET->new(LocalPort => 7000, Listen => 5) or die;
     while (my $client = $port->accept) { push @held, $client }";
@@ -33,20 +33,20 @@ fn hosts_boot_reach_each_other_and_survive_a_power_cut() -> Result<()> {
         panic!("asked for two hosts, got {hosts:?}");
     };
 
-    // Two machines, not two views of one.
+    // The hosts are separate machines.
     ensure!(n1.read("/etc/machine-id")? != n2.read("/etc/machine-id")?);
     assert_eq!(n1.ok(["hostname"])?.trim(), "n1");
     assert_eq!(n1.ok(["cat", "/proc/1/comm"])?.trim(), "systemd");
     assert_eq!(n1.ok(["systemctl", "--failed", "--quiet"])?.trim(), "");
     let listening = n1.ok(["ss", "--no-header", "-lntu"])?;
-    assert_eq!(listening.trim(), "", "a fresh host listens to nobody");
+    assert_eq!(listening.trim(), "", "a fresh host has no listening ports");
 
     // What a container runtime and a kubelet need.
     assert_eq!(
         n1.ok(["findmnt", "-no", "PROPAGATION", "/"])?.trim(),
         "shared"
     );
-    // Version 1 of cgroups has a folder per controller, version 2 none.
+    // cgroup v1 has a directory per controller, and v2 does not.
     let one_more = "cd /sys/fs/cgroup; test ! -d memory || cd memory; mkdir more && rmdir more";
     n1.ok(["sh", "-c", one_more])?;
     n1.ok(["test", "-c", "/dev/kmsg"])?;
@@ -64,7 +64,7 @@ fn hosts_boot_reach_each_other_and_survive_a_power_cut() -> Result<()> {
     }
 
     n2.cut()?;
-    ensure!(!pings(n1, "n2")?, "n2's cable is out");
+    ensure!(!pings(n1, "n2")?, "n2 is disconnected");
     n2.heal()?;
     reaches(n1, "n2")?;
     reaches(n1, "n2-v6")?;
@@ -78,7 +78,7 @@ fn hosts_boot_reach_each_other_and_survive_a_power_cut() -> Result<()> {
     n2.power_cut()?;
     ensure!(
         connected()?.is_some(),
-        "no last word: n1 thinks n2 is there"
+        "a power cut must not close n1's connection"
     );
     ensure!(!n2.running() && n2.run(["true"]).is_err());
     ensure!(!pings(n1, "n2")?, "n2 is off");
@@ -87,11 +87,11 @@ fn hosts_boot_reach_each_other_and_survive_a_power_cut() -> Result<()> {
     assert_eq!(n2.ok(["stat", "-c%a", "/srv/kept"])?.trim(), "600");
     reaches(n1, "n2")?;
 
-    // Shut down in order, it remembers too; and what was cut stays cut over a boot.
+    // Files also survive an orderly shutdown, and a disconnected host stays disconnected across a boot.
     n2.shut_down()?;
     n2.cut()?;
     n2.boot()?;
-    ensure!(!pings(n2, "n1")?, "n2's cable is still out");
+    ensure!(!pings(n2, "n1")?, "n2 is still disconnected");
     n2.heal()?;
     reaches(n2, "n1")?;
 
@@ -113,7 +113,7 @@ fn commands_and_files_of_a_host() -> Result<()> {
     let host = lab.host_at("lb", Ipv4Addr::new(10, 77, 0, 100))?;
     assert_eq!(host.ip6().to_string(), "fd77::100");
 
-    // The machine's own tools can stand beside the hosts.
+    // Tools of the lab machine can run in the hosts' network.
     let gateway = lab.run_beside_hosts(&["ip", "-brief", "address", "show", "dev", "br0"])?;
     assert!(gateway.contains("10.77.0.1/24"), "{gateway}");
 
@@ -150,9 +150,9 @@ fn commands_and_files_of_a_host() -> Result<()> {
     let error = host.read("/nowhere").unwrap_err().to_string();
     assert!(error.contains("lb: cannot read /nowhere"), "{error}");
 
-    // Background commands end when asked to, with all they started.
+    // Killing a background command also kills its children.
     let mut going = host.spawn(["sh", "-c", "echo begun; sleep 1234; true"])?;
-    eventually(SOON, "it to speak", || {
+    eventually(SOON, "the command's first output", || {
         Ok(going.said()?.contains("begun").then_some(()))
     })?;
     ensure!(host.pid_of("sleep")?.is_some());
@@ -162,14 +162,14 @@ fn commands_and_files_of_a_host() -> Result<()> {
     })?;
     assert_eq!(host.spawn(["sh", "-c", "exit 3"])?.wait(SOON)?, 3);
 
-    // A paused host runs nothing but holds what it has; a command begun meanwhile ends afterwards.
+    // A paused host keeps its state but runs nothing. A command started meanwhile finishes after it resumes.
     host.pause()?;
     let mut waiting = host.spawn(["true"])?;
     ensure!(waiting.ended()?.is_none());
     host.resume()?;
     assert_eq!(waiting.wait(SOON)?, 0);
 
-    // The packages a product finds on an air-gapped site are all it needs.
+    // The downloaded packages are enough for an air-gapped installation.
     ensure!(
         host.run(["which", "haproxy"])?.status != 0,
         "haproxy is not in the base"
@@ -183,7 +183,7 @@ fn commands_and_files_of_a_host() -> Result<()> {
     host.install_debs(&files)?;
     ensure!(host.ok(["haproxy", "-v"])?.contains("HAProxy"));
 
-    // After a reboot it is another boot of the same machine, with a network as after power-on.
+    // A reboot keeps the machine ID, changes the boot ID and resets the network state.
     host.ok(["nft", "add", "table", "inet", "lost"])?;
     let identity = host.read("/etc/machine-id")?;
     let boot = host.read("/proc/sys/kernel/random/boot_id")?;

@@ -1,5 +1,5 @@
-//! Ceph through Rook's toolbox, as far as quorate sees it: a Deployment of that name on real Kubernetes, in which a program answers in
-//! Ceph's place. Everything between the agent and that program is real: kubectl, the API server, the kubelet and the runtime.
+//! The Rook Ceph storage check, against a toolbox Deployment in which a script fakes Ceph. Everything between the agent
+//! and the script is real: kubectl, the API server, the kubelet and the runtime.
 
 use crate::kubernetes::{FORM, all_ready, fleet};
 use anyhow::{Context, Result, ensure};
@@ -9,7 +9,7 @@ use quorate_tests::product::{Fleet, kubernetes};
 use std::time::Duration;
 
 const CLUSTER: &str = "prod";
-/// It is asked every ten seconds, and the toolbox has to start.
+/// The check runs every ten seconds, and the toolbox has to start.
 const SOON: Duration = Duration::from_secs(90);
 const FOLDER: &str = "/opt/lab-ceph";
 const STORAGE: &str = "storage: {check: {rook-ceph: {}}}\n";
@@ -42,7 +42,7 @@ spec:
     )
 }
 
-/// Answers as Ceph's tools do, and keeps what it was asked.
+/// A fake `ceph` command that logs its arguments.
 const CEPH: &str = r#"#!/bin/sh
 echo "$*" >>/usr/local/bin/asked
 case "$(cat /usr/local/bin/mode) $*" in
@@ -73,14 +73,14 @@ fn scaled(n1: &Host, replicas: u8) -> Result<()> {
     kubernetes::kubectl(n1, &words).map(drop)
 }
 
-/// Until the removal waits for this reason, with the node untouched.
-fn held(fleet: &Fleet, why: &[&str]) -> Result<()> {
+/// Waits until the removal is blocked for this reason, and checks that the node is not cordoned.
+fn wait_blocked(fleet: &Fleet, why: &[&str]) -> Result<()> {
     let waits = eventually(SOON, &format!("the removal to wait for {why:?}"), || {
         let waits = fleet.status(CLUSTER)?["waiting_on"].to_string();
         ensure!(why.iter().all(|it| waits.contains(it)), "{waits}");
         Ok(Some(waits))
     })?;
-    println!("held: {waits}");
+    println!("blocked: {waits}");
     let node = kubernetes::kubectl(
         fleet.node("n1")?,
         &["get", "node", "w2", "-o", "jsonpath={.spec.unschedulable}"],
@@ -91,7 +91,7 @@ fn held(fleet: &Fleet, why: &[&str]) -> Result<()> {
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_worker_stays_until_ceph_can_do_without_it() -> Result<()> {
+fn a_worker_is_not_removed_until_ceph_allows_it() -> Result<()> {
     let fleet = fleet(&["n1", "w1", "w2"])?;
     let text = kubernetes::file(&fleet, CLUSTER, &["n1"], &["w1", "w2"], None)?;
     fleet.apply(&format!("{text}{STORAGE}"), FORM)?;
@@ -101,27 +101,27 @@ fn a_worker_stays_until_ceph_can_do_without_it() -> Result<()> {
     w1.write(&format!("{FOLDER}/ceph"), CEPH, 0o755)?;
     mode(w1, "unsafe")?;
 
-    // Nobody answers: there is no toolbox.
+    // The toolbox does not exist yet.
     let begun = fleet.quorate(&["node", "remove", "w2", "--yes", "--no-wait"])?;
-    held(&fleet, &["storage does not say", "rook-ceph"])?;
+    wait_blocked(&fleet, &["storage does not say", "rook-ceph"])?;
     let text = toolbox();
     n1.write("/root/toolbox.yaml", text, 0o644)?;
     kubernetes::kubectl(n1, &["apply", "-f", "/root/toolbox.yaml"])?;
-    held(
+    wait_blocked(
         &fleet,
         &["storage cannot do without w2", "unsafe to stop osd(s)"],
     )?;
     mode(w1, "silent")?;
-    held(&fleet, &["storage does not say", "no monitor answers"])?;
+    wait_blocked(&fleet, &["storage does not say", "no monitor answers"])?;
     scaled(n1, 0)?;
     mode(w1, "well")?;
-    held(&fleet, &["storage does not say"])?;
+    wait_blocked(&fleet, &["storage does not say"])?;
     scaled(n1, 1)?;
 
     let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
     let asked = w1.read_text(&format!("{FOLDER}/asked"))?;
-    let last = asked.lines().last().context("nothing was asked")?;
-    ensure!(last == "osd ok-to-stop 0 3", "asked last: {last}");
+    let last = asked.lines().last().context("ceph was never called")?;
+    ensure!(last == "osd ok-to-stop 0 3", "last call: {last}");
     all_ready(&fleet, &["n1", "w1"])
 }

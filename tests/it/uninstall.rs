@@ -1,16 +1,16 @@
-//! Whoever uninstalls quorate keeps the cluster, its data and its snapshots.
+//! Uninstalling quorate keeps the cluster, its data and its snapshots.
 
 use anyhow::{Result, ensure};
 use quorate_tests::product::{Fleet, etcd};
 
 const STATE: &str = "/var/lib/quorate-agent";
 
-/// On a cluster of n1 alone that has a snapshot. Nothing of quorate's runs afterwards.
+/// Requires a cluster whose only member is n1 and that has a snapshot. No quorate service runs afterwards.
 pub fn the_cluster_outlives_the_packages(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     etcd::put(n1, None, "written", "before the purge")?;
     n1.ok(["dpkg", "--purge", "quorate-agent"])?;
-    // It needs nothing of the package to start, either.
+    // etcd also starts without the package.
     n1.ok(["systemctl", "restart", "etcd"])?;
     ensure!(etcd::get(n1, None, "written")? == "before the purge");
     let left = n1.ok(["ls", "-A", STATE])?;

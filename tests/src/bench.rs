@@ -1,9 +1,8 @@
-//! `tests/run bench`: how long three control planes take, with the plain tools and with quorate, on the same hosts in one run.
+//! `tests/run bench`: how long it takes to form three control planes with the plain tools and with quorate, on the same
+//! hosts in one run.
 //!
-//! - [`bed`]: the hosts, with everything installed, and how they become fresh again; [`product`]: quorate's way;
-//!   [`plain_etcd`], [`plain_kubeadm`]: the tools' own way; [`report`]: the table and the file.
-//! - [`endpoint`]: `tests/run bench endpoint`, how long moving the endpoint takes; [`fleet`]: `tests/run bench fleet`, what thousands of
-//!   agents cost; [`soak`]: `tests/run bench soak`, whether anything grows; [`agent`]: `tests/run bench agent`, what one costs its host.
+//! The other benchmarks measure an endpoint rotation ([`endpoint`]), the cost of thousands of agents ([`fleet`]),
+//! resource leaks ([`soak`]) and the cost of one agent on its host ([`agent`]).
 
 pub mod agent;
 mod bed;
@@ -25,18 +24,18 @@ use plain_kubeadm::PlainKubeadm;
 use report::{Figure, Report, Way};
 use std::path::PathBuf;
 
-/// Who is founded first and who joins: more do not fit a small machine with real Kubernetes.
+/// The first node bootstraps the cluster. More nodes do not fit on a small machine with Kubernetes.
 pub const NODES: [&str; 3] = ["n1", "n2", "n3"];
 pub const CLUSTER: &str = "bench";
 
 pub struct Options {
     pub rounds: u32,
-    /// Where the JSON goes.
+    /// The JSON output file.
     pub out: Option<PathBuf>,
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    ensure!(options.rounds > 0, "--rounds: at least one");
+    ensure!(options.rounds > 0, "--rounds must be at least 1");
     let out = options
         .out
         .clone()
@@ -60,7 +59,7 @@ pub fn run(options: &Options) -> Result<()> {
         }
     };
     for round in 0..options.rounds {
-        // Another one begins each round, so that a machine that warms up or tires favours none.
+        // Rotate the order in each round, so that a machine that speeds up or slows down favours no method.
         for way in Way::beginning_with(round as usize) {
             bed.wipe(plain.as_ref())?;
             let figure = measure(&bed, plain.as_ref(), way)?;

@@ -1,13 +1,12 @@
-//! Faults at every step of what changes a cluster, on real hosts with either [`distribution`]: `tests/run faults`.
+//! `tests/run faults`: injects faults at every step of every operation, on real hosts with either [`distribution`].
 //!
-//! A cluster is formed, and four operations go round on it: join, rotate, replace, remove. Each is struck by one fault, as an agent takes a
-//! certain order or all the time. Then nobody lends a hand, and it is judged: did the operation end well, did etcd's member list stay in
-//! order all the time ([`crate::product::observer`]), is every write there that was acknowledged before and meanwhile.
+//! A cluster is formed and then cycles through join, rotate, replace and remove. Each operation gets one fault, either
+//! when an agent receives a certain order or throughout. A case passes if, without intervention, the operation
+//! succeeds, etcd's member list never breaks an invariant ([`crate::product::observer`]), and no acknowledged write is
+//! lost.
 //!
-//! - [`place`]: the rows; [`operation`]: what is struck; [`scene`]: the hosts, and an operation gone through; [`events`], [`journals`]: how
-//!   that goes on;
-//! - [`strike`]: the faults, of which [`disks`], [`clock`], [`expired`], [`transitions`], [`twin`] and [`relay`] are larger ones;
-//! - [`client`], [`writer`]: the writes; [`table`]: what came of it.
+//! [`case`] lists the cases, [`inject`] implements the faults, [`testbed`] runs a case, and [`table`] records the
+//! results.
 
 mod client;
 mod clock;
@@ -41,32 +40,32 @@ use std::thread;
 use std::time::{Duration, Instant};
 use table::{Row, Table};
 
-/// Of the rows that are due, a lab takes one of the first so many that its cluster is ready for.
-const CHOICE: usize = 4 * Operation::ALL.len();
+/// A lab picks, among this many pending cases, one that its cluster is ready for.
+const LOOKAHEAD: usize = 4 * Operation::ALL.len();
 
-/// What of the matrix is gone through.
+/// Selects the part of the fault matrix to run.
 pub struct Wanted {
     pub distribution: Distribution,
-    /// Only rows that each of these names: [`Place::is_named`].
+    /// Run only cases that match all of these filters: [`Place::is_named`].
     pub only: Vec<String>,
-    /// Labs side by side.
+    /// The number of labs that run in parallel.
     pub jobs: NonZeroUsize,
-    /// No row is begun after this time.
+    /// No case starts after this time.
     pub time: Option<Duration>,
-    /// Rows that an earlier run has written are kept, and those that were survived are not run again.
+    /// Keep the rows of an earlier run, and skip the cases that passed.
     pub resume: bool,
-    /// Where the table goes: as .md and .json.
+    /// The directory for table.md and table.json.
     pub out: PathBuf,
 }
 
-/// Prints each row as it comes, and the table at the end; an error if any fault was not survived.
+/// Prints each row as it finishes, and the table at the end. Fails if any case failed.
 pub fn run(wanted: &Wanted) -> Result<()> {
     let table = Table::open(&wanted.out, wanted.resume)?;
     let mut due = Place::all(wanted.distribution);
     due.retain(|it| wanted.only.iter().all(|words| it.is_named(words)));
-    ensure!(!due.is_empty(), "there are no such rows");
+    ensure!(!due.is_empty(), "no case matches --only");
     due.retain(|place| !table.is_survived(place));
-    println!("{} rows to go", due.len());
+    println!("{} cases to run", due.len());
     let jobs = wanted.jobs.get().min(due.len());
     let run = Run {
         distribution: wanted.distribution,
@@ -77,15 +76,15 @@ pub fn run(wanted: &Wanted) -> Result<()> {
     run.in_labs(jobs)?;
     let (table, left) = (lock(&run.table), lock(&run.due).len());
     println!("\n{table}");
-    ensure!(table.survived(), "not all faults were survived");
+    ensure!(table.survived(), "some cases failed");
     ensure!(
         left == 0,
-        "the time was up with {left} rows to go: go on with --resume"
+        "time ran out with {left} cases left; continue with --resume"
     );
     Ok(())
 }
 
-/// These rows one after the other on one cluster, which the first may form; an error if one was not survived.
+/// Runs these cases in order on one cluster, which the first may form. Fails if any case failed.
 pub fn some(places: &[Place]) -> Result<()> {
     let out = tempfile::tempdir()?;
     let mut table = Table::open(out.path(), false)?;
@@ -93,7 +92,7 @@ pub fn some(places: &[Place]) -> Result<()> {
     for place in places {
         table.push(scene.row(place)?)?;
     }
-    ensure!(table.survived(), "not all faults were survived:\n{table}");
+    ensure!(table.survived(), "some cases failed:\n{table}");
     Ok(())
 }
 
@@ -109,11 +108,11 @@ impl Run {
         thread::scope(|scope| {
             let mut jobs = Vec::new();
             for number in 1..=count {
-                // Journals are kept under this name.
+                // Journals are saved under the thread's name.
                 let job = thread::Builder::new().name(format!("faults-{number}"));
                 jobs.push(job.spawn_scoped(scope, move || {
                     if count > 1 {
-                        keep_to_one_processor(number)?;
+                        pin_to_one_cpu(number)?;
                     }
                     self.work(number)
                 })?);
@@ -141,7 +140,7 @@ impl Run {
                     table.push(row)?;
                     kept = Some(scene);
                 }
-                // What is left of the cluster is nothing to go on with.
+                // The cluster is in an unknown state, so it is not reused.
                 Err(error) => {
                     table.push(Row::failed(&place, scene.history(), &error))?;
                     table.keep(&place, &format!("{error:#}"))?;
@@ -151,21 +150,22 @@ impl Run {
         Ok(())
     }
 
-    /// So that few operations are gone through only to get to the next.
+    /// Prefers a case that needs no preparatory operations.
     fn next(&self, scene: Option<&Scene>) -> Option<Place> {
         let mut due = lock(&self.due);
         if due.is_empty() || self.end.is_some_and(|end| Instant::now() >= end) {
             return None;
         }
-        let first = || due.iter().take(CHOICE).map(|it| it.operation);
+        let first = || due.iter().take(LOOKAHEAD).map(|it| it.operation);
         let ready = first().position(|it| scene.is_some_and(|scene| scene.is_ready_for(it)));
         let at = ready.or_else(|| first().position(|it| it == Operation::Form));
         Some(due.remove(at.unwrap_or_default()))
     }
 }
 
-/// This thread, and the hosts that it boots. Members that wake each other across the processors of a virtual machine cost a quarter more.
-fn keep_to_one_processor(lab: usize) -> Result<()> {
+/// Pins this thread, and the hosts that it boots, to one CPU. Members that wake each other across a virtual machine's
+/// CPUs cost a quarter more.
+fn pin_to_one_cpu(lab: usize) -> Result<()> {
     let this = Pid::from_raw(0);
     let allowed = sched_getaffinity(this)?;
     let all: Vec<usize> = (0..CpuSet::count())

@@ -13,7 +13,7 @@
 //! Each host is a systemd-nspawn container with a network namespace, a disk and cgroups of its own.
 //! All traffic stays inside the lab: hosts reach each other and nothing else. Needs root.
 //!
-//! Tests wait most of the time, so that two of them may have a lab each: those that begin with [`Lab::open_beside`].
+//! Tests are idle most of the time, so two can run at once in separate labs if they use [`Lab::open_beside`].
 
 pub mod apt;
 mod background;

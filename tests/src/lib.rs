@@ -1,5 +1,5 @@
-//! The lab: real Debian hosts with systemd as PID 1 on one machine, and the means to break them. And the product on it: the built
-//! packages installed and enrolled as a user would. [`loadgen`] needs no hosts: it pretends them.
+//! Test support: a lab of real Debian hosts with systemd on one machine, faults to inject into it, and quorate
+//! installed on it as a user would install it. [`loadgen`] and [`simulation`] need no hosts.
 
 pub mod bench;
 pub mod demo;

@@ -1,4 +1,4 @@
-//! `lab`: hosts to try things on by hand.
+//! `lab`: the command line for lab hosts, the demo, simulations, the fault matrix and benchmarks.
 
 use std::ops::RangeInclusive;
 use std::os::unix::process::CommandExt;
@@ -15,14 +15,14 @@ use quorate_tests::lab::Lab;
 use quorate_tests::simulation::command;
 use quorate_tests::{demo, kit};
 
-/// Simulated agents and clients share their processors with what is measured.
+/// Simulated agents and clients share CPUs with the process that is measured, so they need a fast allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
 #[command(
     name = "lab",
-    about = "Real hosts on this machine, to try things on by hand"
+    about = "Manage test hosts on this machine, and run quorate's demo, fault tests and benchmarks"
 )]
 struct Args {
     #[command(subcommand)]
@@ -31,12 +31,12 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Make hosts and leave them running
+    /// Create hosts and leave them running
     Up {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Run a command (a shell without one) inside a host
+    /// Run a command, or an interactive shell, inside a host
     Sh {
         name: String,
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -44,7 +44,7 @@ enum Verb {
     },
     /// Remove these hosts, or all of them
     Down { names: Vec<String> },
-    /// Show the hosts there are
+    /// List the hosts
     List,
     /// Form a cluster on fresh hosts
     Demo {
@@ -52,13 +52,13 @@ enum Verb {
         #[arg(default_value = "kubeadm", hide_possible_values = true)]
         distribution: Distribution,
     },
-    /// Print the folder of Kubernetes that hosts install from, and pack it if it is not there yet
+    /// Print the directory of Kubernetes artifacts that hosts install from, creating it if needed
     Kubernetes,
-    /// Run the coordinator and its agents through simulated schedules of faults; needs no hosts
+    /// Run the coordinator and its agents through simulated fault schedules; needs no hosts
     Simulate(Simulate),
-    /// Break things at every step of every operation on real hosts, and print what came of it
+    /// Inject faults at every step of every operation on real hosts, and print the results
     Faults(Faults),
-    /// Measure; without a word, how long forming a cluster takes
+    /// Run a benchmark [default: forming]
     #[command(args_conflicts_with_subcommands = true)]
     Bench {
         #[command(subcommand)]
@@ -70,83 +70,83 @@ enum Verb {
 
 #[derive(clap::Args)]
 struct Simulate {
-    /// The schedules to run
+    /// The seeds of the schedules to run
     #[arg(long, default_value = "1..1000000", value_name = "FROM..TO", value_parser = seeds)]
     seeds: RangeInclusive<u64>,
-    /// How many at once [default: as many as there are processors]
+    /// Number of schedules to run in parallel [default: the number of CPUs]
     #[arg(long, value_name = "COUNT")]
     jobs: Option<usize>,
-    /// Only this one
+    /// Run only this seed
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Tell everything that happens in it
+    /// Print every event of the schedule
     #[arg(long, requires = "seed")]
     trace: bool,
 }
 
 #[derive(clap::Args)]
 struct Faults {
-    /// What the cluster is made of
+    /// The distribution to test
     #[arg(long, default_value = "etcd")]
     distribution: Distribution,
-    /// Only rows whose "FAULT: OPERATION: STEP" contains this, or one of "THIS|THAT"; given again: this too
+    /// Run only cases whose "FAULT: OPERATION: STEP" contains WORDS, or one of "THIS|THAT"; if repeated, all must match
     #[arg(long, value_name = "WORDS")]
     only: Vec<String>,
-    /// Labs side by side [default: 4 of etcd, 1 of kubeadm]
+    /// Number of labs to run in parallel [default: 4 for etcd, 1 for kubeadm]
     #[arg(long, value_name = "COUNT")]
     jobs: Option<std::num::NonZeroUsize>,
-    /// Begin no row after so long; --resume goes on
+    /// Start no case after this many minutes; continue later with --resume
     #[arg(long, value_name = "MINUTES")]
     minutes: Option<u64>,
-    /// Keep the rows that are there, and run only those that are missing or were not survived
+    /// Keep the existing results, and run only cases that are missing or failed
     #[arg(long)]
     resume: bool,
-    /// The folder of the table, as table.md and table.json [default: target/faults/DISTRIBUTION]
+    /// Directory for table.md and table.json [default: target/faults/DISTRIBUTION]
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
 enum Bench {
-    /// How long forming a cluster takes, with the plain tools and with quorate
+    /// Time forming a cluster, with the plain tools and with quorate
     Forming(Forming),
-    /// How long moving a cluster's endpoint takes, and how that grows with the workers
+    /// Time an endpoint rotation, and how it scales with the number of workers
     Endpoint(Endpoint),
-    /// What thousands of agents cost one coordinator, beside etcd and nats under the same load
+    /// Measure a coordinator with thousands of agents, and etcd and NATS under the same load
     Fleet(Fleet),
-    /// Whether a coordinator's memory and open files grow with what comes and goes; fails if they do
+    /// Check that a coordinator's memory and open files do not grow under churn
     Soak(Soak),
-    /// What the agent costs a real host at rest
+    /// Measure the agent's memory and CPU on an idle host
     Agent {
-        /// Where the JSON goes
+        /// JSON output file [default: target/bench/agent.json]
         out: Option<PathBuf>,
     },
-    /// Writes a second in this folder, as JSON: a part of `fleet`
+    /// Print the writes per second in this directory as JSON; used by `fleet`
     #[command(hide = true)]
     Commits { folder: PathBuf },
 }
 
 #[derive(clap::Args)]
 struct Forming {
-    /// How often each way is taken; the best counts
+    /// Number of rounds per method; the best one counts
     #[arg(long, default_value_t = 1, value_name = "COUNT")]
     rounds: u32,
-    /// Where the figures go [default: target/bench/forming.json]
+    /// JSON output file [default: target/bench/forming.json]
     out: Option<PathBuf>,
 }
 
 #[derive(clap::Args)]
 struct Fleet {
-    /// Simulated agents, many to a process
+    /// Number of simulated agents
     #[arg(long, default_value_t = 10_000, value_name = "COUNT")]
     agents: usize,
-    /// Only this part; given again: this too
+    /// Run only this part; may be repeated
     #[arg(long, value_name = "PART")]
     only: Vec<Part>,
-    /// A small fleet only, without etcd and nats; fails if it costs more than was recorded
+    /// Run a small fleet without etcd and NATS, and fail if it costs more than was recorded
     #[arg(long, conflicts_with_all = ["agents", "only"])]
     quick: bool,
-    /// Where the figures go [default: target/bench/fleet.json, with --quick fleet-quick.json]
+    /// JSON output file [default: target/bench/fleet.json, or fleet-quick.json with --quick]
     out: Option<PathBuf>,
 }
 
@@ -154,25 +154,25 @@ struct Fleet {
 struct Soak {
     #[arg(long, default_value_t = 60, value_name = "COUNT")]
     minutes: u64,
-    /// Simulated, many to a process
+    /// Number of simulated agents
     #[arg(long, default_value_t = 1_000, value_name = "COUNT")]
     agents: usize,
-    /// Where the samples go [default: target/bench/soak.json]
+    /// JSON output file [default: target/bench/soak.json]
     out: Option<PathBuf>,
 }
 
 #[derive(clap::Args)]
 struct Endpoint {
-    /// Leave out the real hosts, which need root and some minutes
+    /// Skip the real hosts, which need root and several minutes
     #[arg(long)]
     simulated_only: bool,
-    /// The clients' requests a second, in steps of 50. With Kubernetes 500 keep two cores busy by themselves
+    /// Client requests per second, in steps of 50. With Kubernetes, 500 alone keep two cores busy
     #[arg(long, value_name = "COUNT", default_value_t = 500, value_parser = clap::value_parser!(u32).range(50..))]
     rate: u32,
-    /// One of these requests in so many opens a new connection
+    /// Open a new connection for one in this many requests
     #[arg(long, value_name = "COUNT", default_value = "10")]
     handshake_every: std::num::NonZeroUsize,
-    /// Simulated workers, one cluster after the other
+    /// Numbers of simulated workers, one cluster for each
     #[arg(
         long,
         value_delimiter = ',',
@@ -180,10 +180,10 @@ struct Endpoint {
         value_name = "COUNT,..."
     )]
     workers: Vec<usize>,
-    /// What each simulated order takes where the coordinator's own share is measured
+    /// Duration of each simulated order in the run that measures the coordinator's overhead
     #[arg(long, default_value_t = 20, value_name = "MS")]
     order_ms: u64,
-    /// Where the figures go [default: target/bench/endpoint.json]
+    /// JSON output file [default: target/bench/endpoint.json]
     out: Option<PathBuf>,
 }
 
@@ -198,41 +198,41 @@ fn main() -> Result<()> {
             Distribution::Etcd => demo::etcd(),
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
-        Verb::Faults(asked) => faults::run(&faults::Wanted {
-            only: asked.only,
-            distribution: asked.distribution,
-            jobs: asked.jobs.unwrap_or(asked.distribution.labs()),
-            time: asked
+        Verb::Faults(args) => faults::run(&faults::Wanted {
+            only: args.only,
+            distribution: args.distribution,
+            jobs: args.jobs.unwrap_or(args.distribution.labs()),
+            time: args
                 .minutes
                 .map(|minutes| Duration::from_secs(60 * minutes)),
-            resume: asked.resume,
-            out: asked
+            resume: args.resume,
+            out: args
                 .out
-                .unwrap_or_else(|| PathBuf::from("target/faults").join(asked.distribution.name())),
+                .unwrap_or_else(|| PathBuf::from("target/faults").join(args.distribution.name())),
         }),
-        Verb::Simulate(asked) => simulate(asked),
+        Verb::Simulate(args) => simulate(args),
         Verb::Bench { what, forming } => match what.unwrap_or(Bench::Forming(forming)) {
             Bench::Forming(Forming { rounds, out }) => bench::run(&bench::Options { rounds, out }),
-            Bench::Endpoint(asked) => bench::endpoint::run(&bench::endpoint::Options {
-                real: !asked.simulated_only,
+            Bench::Endpoint(args) => bench::endpoint::run(&bench::endpoint::Options {
+                real: !args.simulated_only,
                 clients: bench::endpoint::Clients {
-                    rate: asked.rate,
-                    handshake_every: asked.handshake_every,
+                    rate: args.rate,
+                    handshake_every: args.handshake_every,
                 },
-                workers: asked.workers,
-                order_ms: asked.order_ms,
-                out: asked.out,
+                workers: args.workers,
+                order_ms: args.order_ms,
+                out: args.out,
             }),
-            Bench::Fleet(asked) if asked.quick => bench::fleet::quick::run(asked.out),
-            Bench::Fleet(asked) => bench::fleet::run(&bench::fleet::Options {
-                agents: asked.agents,
-                only: asked.only,
-                out: asked.out,
+            Bench::Fleet(args) if args.quick => bench::fleet::quick::run(args.out),
+            Bench::Fleet(args) => bench::fleet::run(&bench::fleet::Options {
+                agents: args.agents,
+                only: args.only,
+                out: args.out,
             }),
-            Bench::Soak(asked) => bench::soak::run(&bench::soak::Options {
-                minutes: asked.minutes,
-                agents: asked.agents,
-                out: asked.out,
+            Bench::Soak(args) => bench::soak::run(&bench::soak::Options {
+                minutes: args.minutes,
+                agents: args.agents,
+                out: args.out,
             }),
             Bench::Agent { out } => bench::agent::run(out),
             Bench::Commits { folder } => {
@@ -244,17 +244,17 @@ fn main() -> Result<()> {
     }
 }
 
-fn simulate(asked: Simulate) -> Result<()> {
-    if let Some(seed) = asked.seed {
-        return command::one(seed, asked.trace);
+fn simulate(args: Simulate) -> Result<()> {
+    if let Some(seed) = args.seed {
+        return command::one(seed, args.trace);
     }
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
-    command::many(asked.seeds, asked.jobs.unwrap_or_else(processors))
+    command::many(args.seeds, args.jobs.unwrap_or_else(processors))
 }
 
-/// `1..1000`, both included.
+/// Parses an inclusive range such as `1..1000`.
 fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let wrong = || format!("{text} is no range of seeds such as 1..1000");
+    let wrong = || format!("{text} is not a range of seeds such as 1..1000");
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
     let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
     let (from, to) = (number(from)?, number(to)?);

@@ -1,9 +1,7 @@
-//! The product on lab hosts, handled as a user would: packages, tokens, the command line.
+//! quorate on lab hosts, operated as a user would: with packages, tokens and the command line.
 //!
-//! - [`packages`]: the .debs under test; [`fleet`]: a coordinator and enrolled nodes; [`file`]: cluster files;
-//!   [`etcd`]: etcd seen with etcdctl, apart from the product, and [`observer`] all the time; [`kubernetes`]: Kubernetes clusters, and a [`workload`] for them;
-//!   [`by_hand`]: a machine prepared without the product;
-//!   [`apt_source`]: a signed repository, and [`kubernetes_debs`] for it; [`haproxy`]: a load balancer of somebody else's; [`endpoint`]: where a cluster is reached, and [`load`]: clients that notice.
+//! [`fleet`] sets up a coordinator and enrolled nodes. [`etcd`], [`observer`] and [`load`] check a cluster
+//! independently of what quorate reports.
 
 pub mod apt_source;
 pub mod by_hand;

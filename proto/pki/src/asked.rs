@@ -1,4 +1,4 @@
-//! What a certificate request asks for, for whoever has to decide on it.
+//! Parses a certificate signing request (CSR), so that a caller can decide whether to approve it.
 
 use std::net::IpAddr;
 
@@ -10,18 +10,18 @@ use x509_parser::prelude::FromDer;
 
 use crate::{Name, PkiError, Result};
 
-/// A request with a 4096 bit RSA key is below 2 KiB.
+/// A request with a 4096-bit RSA key is below 2 KiB.
 const MAX_REQUEST: usize = 16 * 1024;
 
-/// The contents of a request that is signed by its own key.
+/// The contents of a CSR whose signature was verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Asked {
     pub common_name: String,
     pub organization: Vec<String>,
-    /// Attributes of the subject beside these two.
+    /// The number of other subject attributes.
     pub further_subject: usize,
     pub names: Vec<Name>,
-    /// Alternative names that are neither host names nor addresses.
+    /// The number of SANs that are neither DNS names nor IP addresses.
     pub further_names: usize,
 }
 
@@ -37,14 +37,14 @@ pub fn inspect_request(csr_pem: &str) -> Result<Asked> {
     };
     request
         .verify_signature()
-        .map_err(|_| PkiError::request("not signed by the key it asks a certificate for"))?;
+        .map_err(|_| PkiError::request("its signature does not match its public key"))?;
     let subject = &request.certification_request_info.subject;
     let text = |value: &x509_parser::x509::AttributeTypeAndValue<'_>| {
         value.as_str().map(str::to_owned).unwrap_or_default()
     };
     let common: Vec<String> = subject.iter_common_name().map(text).collect();
     let organization: Vec<String> = subject.iter_organization().map(text).collect();
-    let mut asked = Asked {
+    let mut contents = Asked {
         further_subject: subject.iter_attributes().count()
             - organization.len()
             - common.len().min(1),
@@ -54,14 +54,17 @@ pub fn inspect_request(csr_pem: &str) -> Result<Asked> {
     };
     for extension in request.requested_extensions().into_iter().flatten() {
         if let ParsedExtension::SubjectAlternativeName(names) = extension {
-            names.general_names.iter().for_each(|name| asked.take(name));
+            names
+                .general_names
+                .iter()
+                .for_each(|name| contents.add_name(name));
         }
     }
-    Ok(asked)
+    Ok(contents)
 }
 
 impl Asked {
-    fn take(&mut self, name: &GeneralName<'_>) {
+    fn add_name(&mut self, name: &GeneralName<'_>) {
         let read = match name {
             GeneralName::DNSName(host) => Some(Name::Dns(host.to_ascii_lowercase())),
             GeneralName::IPAddress(octets) => address(octets).map(Name::Ip),

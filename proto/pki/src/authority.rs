@@ -1,4 +1,4 @@
-//! A certificate authority: its own, or one kubeadm or OpenSSL made.
+//! A certificate authority, created by quorate, kubeadm or OpenSSL.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -20,7 +20,7 @@ use crate::{
     pem, tls,
 };
 
-/// How far a certificate is dated back, for peers whose clock is behind.
+/// How far a certificate is backdated, for peers whose clock is behind.
 pub const SKEW: Duration = Duration::from_secs(5 * 60);
 /// A request with a 4096 bit RSA key is below 2 KiB.
 const MAX_REQUEST: usize = 16 * 1024;
@@ -70,7 +70,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.serial_number = Some(random_serial()?);
         let begin = now.checked_sub(SKEW).unwrap_or(now);
-        params.not_before = der::calendar_time("begin of the CA's validity", begin)?;
+        params.not_before = der::calendar_time("start of the CA's validity", begin)?;
         params.not_after = der::calendar_time("end of the CA's validity", end)?;
         let key = key::generate()?;
         let cert = params
@@ -80,8 +80,8 @@ impl Authority {
         Self::assemble(cert.pem(), cert.der().clone(), key_pem, key)
     }
 
-    /// Takes over an existing CA. `cert_pem` may be a bundle: the certificate that belongs to
-    /// the key is picked. Keys in PKCS#8, PKCS#1 and SEC1 form are read.
+    /// Loads an existing CA. `cert_pem` may be a bundle, from which the certificate that matches the key is picked. The
+    /// key may be in PKCS#8, PKCS#1 or SEC1 form.
     pub fn load(cert_pem: &str, key_pem: &str) -> Result<Self> {
         let key = key::load("CA key", key_pem)?;
         for (index, cert) in pem::certificates("CA certificate", cert_pem)?
@@ -128,9 +128,9 @@ impl Authority {
         })
     }
 
-    /// Signs on whatever member is at hand. So its certificates begin when it does itself, as
-    /// kubeadm's: one that was made on a machine whose clock runs ahead is valid elsewhere at
-    /// once. When it was issued stands in it ([`CertificateInfo::issued`]).
+    /// Marks this as a cluster's CA, which may sign on any member. As with kubeadm, its certificates are valid from the
+    /// CA's own start, so one issued on a machine whose clock is ahead is valid everywhere at once. The time of issue
+    /// is stored in an extension ([`CertificateInfo::issued`]).
     #[must_use]
     pub fn of_cluster(self) -> Self {
         Self {
@@ -139,9 +139,8 @@ impl Authority {
         }
     }
 
-    /// Signs once for nothing. The library writes the issuer's name anew, and a name it cannot
-    /// reproduce (two organizational units, say) gives certificates no verifier can chain; better
-    /// to learn that when the CA is taken over.
+    /// Signs a throwaway certificate. rcgen re-encodes the issuer's name, and a name that it cannot reproduce (such as
+    /// one with two organizational units) yields certificates that no verifier accepts. This detects that at load time.
     fn check_signs(&self) -> Result<()> {
         let key = key::generate()?;
         let leaf = Leaf {
@@ -177,7 +176,7 @@ impl Authority {
         &self.key_pem
     }
 
-    /// What the CA certificate says.
+    /// The parsed CA certificate.
     pub fn info(&self) -> &CertificateInfo {
         &self.info
     }
@@ -185,7 +184,7 @@ impl Authority {
     /// `sha256:<hex>` of the public key, the same as kubeadm's discovery hash. It survives a
     /// renewal of the CA certificate with the same key.
     pub fn spki_pin(&self) -> String {
-        // The certificate was parsed when the authority was made.
+        // The certificate was parsed when the CA was loaded.
         spki_pin_of_cert_der(&self.cert).unwrap_or_default()
     }
 
@@ -193,14 +192,14 @@ impl Authority {
         &self.cert
     }
 
-    /// Signs the key of a request. The requester must hold the key (the request is signed with
-    /// it); every name and extension it asks for is ignored.
+    /// Issues a certificate for the key in a CSR. The CSR's signature must prove possession of the key. All requested
+    /// names and extensions are ignored.
     pub fn sign_request(&self, csr_pem: &str, leaf: &Leaf, now: SystemTime) -> Result<Issued> {
         let key = requested_key(csr_pem)?;
         self.sign(&key, leaf, now)
     }
 
-    /// Makes a P-256 key and signs it.
+    /// Generates a P-256 key and issues a certificate for it.
     pub fn issue(&self, leaf: &Leaf, now: SystemTime) -> Result<IssuedWithKey> {
         let key = key::generate()?;
         Ok(IssuedWithKey {
@@ -213,12 +212,12 @@ impl Authority {
         self.sign_with(key, leaf, &[], now)
     }
 
-    /// With key usages beside those that the leaf's key calls for.
+    /// Signs with additional key usages besides those that the leaf's key type needs.
     pub(crate) fn sign_with(
         &self,
         key: &impl PublicKeyData,
         leaf: &Leaf,
-        further: &[KeyUsagePurpose],
+        extra_usages: &[KeyUsagePurpose],
         now: SystemTime,
     ) -> Result<Issued> {
         let begin = match self.of_cluster {
@@ -236,7 +235,7 @@ impl Authority {
             ));
         }
         let mut params = leaf.params(key)?;
-        for usage in further {
+        for usage in extra_usages {
             if !params.key_usages.contains(usage) {
                 params.key_usages.push(*usage);
             }
@@ -245,7 +244,7 @@ impl Authority {
             params.custom_extensions.push(der::generated(now)?);
         }
         params.serial_number = Some(random_serial()?);
-        params.not_before = der::calendar_time("begin of validity", begin)?;
+        params.not_before = der::calendar_time("start of validity", begin)?;
         params.not_after = der::calendar_time("end of validity", end)?;
         let cert = params
             .signed_by(key, &self.issuer)
@@ -281,8 +280,8 @@ fn random_serial() -> Result<SerialNumber> {
     tls::provider()
         .secure_random
         .fill(&mut serial)
-        .map_err(|_| PkiError::crypto("making a serial number", "no randomness"))?;
-    // Positive, and never with a leading zero, so that its hex has one length.
+        .map_err(|_| PkiError::crypto("generating a serial number", "no randomness"))?;
+    // Positive and without a leading zero, so that its hex form has a fixed length.
     serial[0] = (serial[0] & 0x7f) | 0x40;
     Ok(SerialNumber::from_slice(&serial))
 }
@@ -299,7 +298,7 @@ fn requested_key(csr_pem: &str) -> Result<SubjectPublicKeyInfo> {
     };
     let spki = &request.certification_request_info.subject_pki;
     let signature = &request.signature_algorithm.algorithm;
-    // The parser picks the verification by the signature's type alone; it has to be the key's.
+    // The parser picks the verification algorithm from the signature type alone, so that type must match the key.
     let fits = match spki.parsed() {
         Ok(PublicKey::EC(_)) => {
             *signature == oid::OID_SIG_ECDSA_WITH_SHA256
@@ -324,14 +323,14 @@ fn requested_key(csr_pem: &str) -> Result<SubjectPublicKeyInfo> {
     };
     request
         .verify_signature()
-        .map_err(|_| PkiError::request("not signed by the key it asks a certificate for"))?;
+        .map_err(|_| PkiError::request("its signature does not match its public key"))?;
     Ok(key)
 }
 
 /// Whether `key` is the private half of the certificate's key.
 pub(crate) fn has_key(cert: &[u8], key: &KeyPair) -> Result<bool> {
     let cert = der::certificate(cert)?;
-    // The bare key: the parameters next to it have more than one valid encoding.
+    // Compare the raw key, because its parameters have more than one valid encoding.
     Ok(cert.public_key().subject_public_key.data.as_ref() == key.public_key_raw())
 }
 

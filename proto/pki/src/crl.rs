@@ -34,7 +34,7 @@ impl Authority {
                 invalidity_date: None,
             });
         }
-        // Grows with time and needs no counter that could be lost with a backup.
+        // A number based on time always increases, and needs no counter that a restore could roll back.
         let number = now.duration_since(UNIX_EPOCH).unwrap_or_default();
         let number = u64::try_from(number.as_millis()).unwrap_or(u64::MAX);
         let list = CertificateRevocationListParams {
@@ -50,7 +50,7 @@ impl Authority {
             .map_err(|e| refuse(e.to_string()))
     }
 
-    /// The identifier the CA certificate itself states; OpenSSL matches by it.
+    /// The subject key identifier of the CA certificate, by which OpenSSL matches a list to its CA.
     fn key_id(&self) -> Result<KeyIdMethod> {
         let cert = der::certificate(self.cert_der())?;
         let stated = cert.iter_extensions().find_map(|extension| {

@@ -13,14 +13,14 @@ use x509_parser::time::ASN1Time;
 
 use crate::{PkiError, Result};
 
-/// DateOfCertGen of Common PKI: when a certificate was made whose validity begins at another time.
+/// Common PKI's DateOfCertGen extension: the time of issue, for a certificate whose validity starts at another time.
 const DATE_OF_CERT_GEN: [u64; 6] = [1, 3, 36, 8, 3, 1];
 
-/// Parses one certificate and nothing behind it.
+/// Parses exactly one certificate and rejects trailing data.
 pub(crate) fn certificate(der: &[u8]) -> Result<X509Certificate<'_>> {
     match X509Certificate::from_der(der) {
         Ok(([], cert)) => Ok(cert),
-        Ok(_) => Err(PkiError::certificate("(DER)", "has data behind its end")),
+        Ok(_) => Err(PkiError::certificate("(DER)", "has trailing data")),
         Err(e) => Err(PkiError::certificate("(DER)", format!("unreadable: {e}"))),
     }
 }
@@ -122,7 +122,7 @@ pub(crate) fn calendar_time(what: &'static str, at: SystemTime) -> Result<Offset
     OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| error())
 }
 
-/// The extension that says when a certificate was made.
+/// The `DateOfCertGen` extension for this time of issue.
 pub(crate) fn generated(at: SystemTime) -> Result<CustomExtension> {
     let at = calendar_time("time of issue", at)?;
     let text = format!(
@@ -142,7 +142,7 @@ pub(crate) fn generated(at: SystemTime) -> Result<CustomExtension> {
     ))
 }
 
-/// What that extension says, if it is there and can be read.
+/// The time in the `DateOfCertGen` extension, if it is present and valid.
 pub(crate) fn generated_at(cert: &X509Certificate<'_>) -> Option<SystemTime> {
     let oid = Oid::from(&DATE_OF_CERT_GEN).ok()?;
     let extension = cert.extensions().iter().find(|it| it.oid == oid)?;

@@ -1,9 +1,9 @@
-//! One error type for the crate.
+//! The crate's error type.
 
-/// What went wrong and with which input.
+/// What went wrong, and with which input.
 ///
-/// Messages may be logged and sent to a peer, so no variant carries key material: errors of the
-/// key parsers are replaced by fixed text, because they may quote the line they tripped over.
+/// Messages may be logged and sent to a peer, so no variant carries key material. Errors from key parsers are replaced
+/// by fixed text, because they may quote the offending line.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PkiError {

@@ -1,4 +1,4 @@
-//! A value that is replaced while others read it.
+//! A value that can be replaced while it is being read.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ impl<T> Hot<T> {
         self.0.load_full()
     }
 
-    /// Puts `value` in place and returns the one before.
+    /// Stores `value` and returns the previous one.
     pub fn swap(&self, value: T) -> Arc<T> {
         self.0.swap(Arc::new(value))
     }
@@ -29,7 +29,7 @@ impl<T> Hot<T> {
 
 impl<T> fmt::Debug for Hot<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The value may hold keys, and its Debug is not ours to trust.
+        // The value may contain keys that its own Debug would print.
         f.debug_struct("Hot").finish_non_exhaustive()
     }
 }
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_keeps_what_it_took() {
+    fn a_swap_does_not_affect_a_loaded_value() {
         let hot = Hot::new(1);
         let before = hot.load();
         assert_eq!(*hot.swap(2), 1);

@@ -1,4 +1,4 @@
-//! Who a certificate speaks for: `spiffe://quorate/<role>/<id>` in its only URI name.
+//! The identity in a certificate: `spiffe://quorate/<role>/<id>` as its only URI SAN.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,11 +14,11 @@ const PREFIX: &str = "spiffe://quorate/";
 pub enum Role {
     /// A machine under management.
     Agent,
-    /// Everything, users and CAs included.
+    /// Has full access, including to users and CAs.
     Admin,
     /// Runs and changes clusters.
     Operator,
-    /// Reads.
+    /// Has read-only access.
     Viewer,
     /// The coordinator itself.
     Coordinator,
@@ -102,7 +102,7 @@ impl Identity {
         format!("{PREFIX}{}/{}", self.role, self.id)
     }
 
-    /// Reads what [`Identity::to_uri`] writes, and nothing else.
+    /// Parses exactly the format of [`Identity::to_uri`].
     pub fn from_uri(uri: &str) -> Result<Self> {
         let (role, id) = uri
             .strip_prefix(PREFIX)

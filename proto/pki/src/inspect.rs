@@ -1,4 +1,4 @@
-//! What a certificate says.
+//! Parses certificates and checks their signatures and keys.
 
 use std::net::IpAddr;
 use std::time::SystemTime;
@@ -22,8 +22,8 @@ pub struct CertificateInfo {
     pub fingerprint: String,
     pub not_before: SystemTime,
     pub not_after: SystemTime,
-    /// When it was made. One that does not say so was dated back by [`SKEW`], or by kubeadm to the
-    /// begin of its authority.
+    /// The time of issue. A certificate that does not record it was backdated by [`SKEW`] or, by kubeadm, to the start
+    /// of its CA's validity.
     pub issued: SystemTime,
     /// Host names as written (a wildcard stays one) and addresses.
     pub names: Vec<Name>,
@@ -33,8 +33,8 @@ pub struct CertificateInfo {
 }
 
 impl CertificateInfo {
-    /// Whether the certificate names exactly this host or address. Host names compare without
-    /// case; a wildcard covers nothing, because nothing we make or need has one.
+    /// Whether the certificate names exactly this host or address. Host names are compared case-insensitively. A
+    /// wildcard matches nothing, because quorate neither issues nor needs one.
     pub fn covers(&self, name: &Name) -> bool {
         self.names.iter().any(|own| match (own, name) {
             (Name::Dns(a), Name::Dns(b)) => !a.contains('*') && a.eq_ignore_ascii_case(b),
@@ -62,7 +62,7 @@ pub fn inspect_der(bytes: &[u8]) -> Result<CertificateInfo> {
             GeneralName::DNSName(host) => names.push(Name::Dns((*host).to_owned())),
             GeneralName::URI(uri) => uris.push((*uri).to_owned()),
             GeneralName::IPAddress(octets) => names.push(Name::Ip(address(&cert, octets)?)),
-            // Nothing here asks for these.
+            // quorate does not use these.
             GeneralName::OtherName(..)
             | GeneralName::RFC822Name(_)
             | GeneralName::X400Address(_)
@@ -121,8 +121,7 @@ pub fn pair_matches(cert_pem: &str, key_pem: &str) -> bool {
     pair().unwrap_or(false)
 }
 
-/// Whether the (first) certificate was signed by one of the CAs in `ca_pem`. Dates are not
-/// looked at.
+/// Whether the (first) certificate was signed by one of the CAs in `ca_pem`. Dates are not checked.
 pub fn signed_by(cert_pem: &str, ca_pem: &str) -> Result<bool> {
     let certs = pem::certificates("certificate", cert_pem)?;
     let Some(cert) = certs.first() else {
@@ -136,7 +135,7 @@ pub fn signed_by(cert_pem: &str, ca_pem: &str) -> Result<bool> {
     Ok(false)
 }
 
-/// Issuer name, CA flag and signature.
+/// Checks the issuer name, the CA flag and the signature.
 pub(crate) fn is_signed_by(cert: &[u8], ca: &[u8]) -> Result<bool> {
     let cert = der::certificate(cert)?;
     let ca = der::certificate(ca)?;
@@ -145,7 +144,7 @@ pub(crate) fn is_signed_by(cert: &[u8], ca: &[u8]) -> Result<bool> {
     }
     match cert.verify_signature(Some(ca.public_key())) {
         Ok(()) => Ok(true),
-        // "No" would be a claim about a signature that was never checked.
+        // Returning false would reject a signature that was never checked.
         Err(X509Error::SignatureUnsupportedAlgorithm) => Err(PkiError::certificate(
             cert.subject().to_string(),
             "is signed with an algorithm that cannot be checked here",

@@ -25,7 +25,7 @@ const VERSION_0: &[u8] = &[0x02, 0x01, 0x00];
 
 /// A new P-256 key.
 pub(crate) fn generate() -> Result<KeyPair> {
-    KeyPair::generate().map_err(|e| PkiError::crypto("making a key", e))
+    KeyPair::generate().map_err(|e| PkiError::crypto("generating a key", e))
 }
 
 pub(crate) fn to_pem(key: &KeyPair) -> Zeroizing<String> {
@@ -34,7 +34,7 @@ pub(crate) fn to_pem(key: &KeyPair) -> Zeroizing<String> {
 
 /// The DER of the first private key in a PEM text.
 pub(crate) fn read(what: &str, pem: &str) -> Result<PrivateKeyDer<'static>> {
-    // An encrypted key has another label and ends up here as well.
+    // An encrypted key has a different PEM label, so it gets this error too.
     PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| PkiError::Key {
         what: what.to_owned(),
         reason: "has no unencrypted private key in PEM form",
@@ -71,7 +71,7 @@ fn pkcs8(algorithm: &[u8], key: &[u8]) -> Zeroizing<Vec<u8>> {
 
 fn wrap(tag: u8, parts: &[&[u8]]) -> Zeroizing<Vec<u8>> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
-    // Room for everything at once: growing would leave copies of the key behind.
+    // Allocate once, because growing the buffer would leave copies of the key in memory.
     let mut out = Zeroizing::new(Vec::with_capacity(length + 10));
     out.push(tag);
     let bytes = length.to_be_bytes();

@@ -1,4 +1,4 @@
-//! What a certificate is to say, and what came out.
+//! The description of a leaf certificate, and the result of issuing it.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -44,7 +44,7 @@ pub struct Issued {
     pub not_after: SystemTime,
 }
 
-/// A signed certificate whose key was made by the authority.
+/// A signed certificate whose key the CA generated.
 #[derive(Clone)]
 pub struct IssuedWithKey {
     pub issued: Issued,
@@ -68,7 +68,7 @@ impl Leaf {
         }
     }
 
-    /// Everything but validity and serial, which the authority decides.
+    /// All parameters except the validity and the serial, which the CA sets.
     pub(crate) fn params(&self, key: &impl PublicKeyData) -> Result<CertificateParams> {
         let mut params = CertificateParams::default();
         params.distinguished_name = self.subject()?;

@@ -1,7 +1,7 @@
-//! Keys, certificates and TLS configurations: the one place in quorate that makes them.
+//! Keys, certificates and TLS configurations. All of quorate creates them through this crate.
 //!
-//! Nothing here opens a socket, reads a file or asks the clock: callers hand in PEM and the
-//! current time, so every rule can be tested with the dates it is about.
+//! The crate does no I/O and does not read the clock. Callers pass in PEM and the current time, so every rule can be
+//! tested with any date.
 
 mod asked;
 mod authority;

@@ -1,4 +1,4 @@
-//! Looking at the certificate that a server presents, whatever it is.
+//! Captures the certificate that a server presents, without verifying it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,23 +11,25 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::{PkiError, Result, pem, tls};
 
-/// What a server presented in the handshake of [`look_config`].
+/// What a server presented in a handshake that used [`look_config`].
 #[derive(Clone, Debug, Default)]
 pub struct Presented(Arc<Mutex<Option<CertificateDer<'static>>>>);
 
 impl Presented {
-    /// The server's own certificate in DER, also if the handshake failed afterwards: etcd ends it without a client certificate.
+    /// The server's leaf certificate in DER. It is available even if the handshake failed later, as it does when etcd
+    /// receives no client certificate.
     pub fn certificate(&self) -> Option<Vec<u8>> {
         let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         seen.as_ref().map(|certificate| certificate.to_vec())
     }
 }
 
-/// For one handshake that is to show the server's certificate: any is accepted, as its judgement follows. The server still has to
-/// hold the certificate's key. Nothing may be sent over such a connection, and so it carries no certificate of ours.
+/// A configuration for one handshake that captures the server's certificate. It accepts any certificate, which the
+/// caller checks afterwards, but the server must still hold the key. Never send data over such a connection; it
+/// presents no client certificate.
 pub fn look_config() -> Result<(ClientConfig, Presented)> {
     let presented = Presented::default();
-    let verifier = Looker {
+    let verifier = CapturingVerifier {
         presented: presented.clone(),
         provider: tls::provider(),
     };
@@ -52,12 +54,12 @@ pub fn der_signed_by(certificate: &[u8], ca_pem: &str) -> Result<bool> {
 }
 
 #[derive(Debug)]
-struct Looker {
+struct CapturingVerifier {
     presented: Presented,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Looker {
+impl ServerCertVerifier for CapturingVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -16,10 +16,10 @@ pub enum Name {
 }
 
 impl Name {
-    /// Reads a host name or an address; IPv6 with or without brackets.
+    /// Parses a host name or an address; IPv6 with or without brackets.
     ///
-    /// Ports, wildcards, a trailing dot, underscores and anything that looks like a broken
-    /// address are refused: a name that only nearly fits makes a certificate nobody accepts.
+    /// Ports, wildcards, a trailing dot, underscores and malformed addresses are rejected, because clients would not
+    /// accept a certificate with such a name.
     pub fn parse(text: &str) -> Result<Self> {
         if let Ok(ip) = text.parse::<IpAddr>() {
             return Ok(Self::Ip(ip));
@@ -34,7 +34,7 @@ impl Name {
         Ok(Self::Dns(text.to_ascii_lowercase()))
     }
 
-    /// The check of [`Name::parse`] for a value that was put together by hand.
+    /// Validates a value that was not created by [`Name::parse`].
     pub(crate) fn check(&self) -> Result<()> {
         match self {
             Self::Dns(name) => check_dns(name),

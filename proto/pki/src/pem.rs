@@ -1,4 +1,4 @@
-//! PEM in, DER out.
+//! Decodes PEM to DER.
 
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};

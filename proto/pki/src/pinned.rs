@@ -1,4 +1,4 @@
-//! The server check of a machine that knows nothing but the hash of the CA's key.
+//! Server verification for a machine that knows only the hash of the CA's public key.
 
 use std::sync::Arc;
 
@@ -29,9 +29,8 @@ impl PinnedVerifier {
 
     /// The certificate with the pinned key, checked to be a CA that may sign at `now`.
     ///
-    /// The pin vouches for the key and not for the certificate around it, which anybody could
-    /// have written. That is enough: a leaf counts only if the pinned key signed it, and the
-    /// pinned CA signs no leaf that outlives its own certificate.
+    /// The pin authenticates the key, not the certificate around it, which anybody could have written. That is enough:
+    /// a leaf is accepted only if the pinned key signed it, and the CA signs no leaf that outlives its own certificate.
     fn pinned<'c>(
         &self,
         leaf: &CertificateDer<'_>,
@@ -60,7 +59,7 @@ impl PinnedVerifier {
             if !der::may_sign_certificates(&parsed) {
                 return Err(unusable("is not a CA that may sign certificates"));
             }
-            // The verifier below takes a root as given and looks at neither of its dates.
+            // The verifier below trusts a root without checking its dates.
             let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
             if now < parsed.validity().not_before.timestamp() {
                 return Err(unusable("is not valid yet; is this machine's clock right?"));

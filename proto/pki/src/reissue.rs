@@ -1,4 +1,4 @@
-//! A new certificate in the place of one that kubeadm or quorate made.
+//! Reissues a certificate that kubeadm or quorate created.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,34 +10,34 @@ use crate::{Authority, IssuedWithKey, Leaf, Name, PkiError, Result, Usage, autho
 use crate::{inspect_der, key, pem};
 
 impl Authority {
-    /// Subject and uses of the present pair, with these names. The key stays: servers that read both files at each handshake, as etcd
-    /// does, would otherwise meet halves that do not fit while the files are replaced one after the other. A new one of P-256 only
-    /// where the present one is lost or is another certificate's.
+    /// Issues a certificate with the current one's subject and usages, and with these names. The key is kept: servers
+    /// such as etcd read both files at each handshake, and would otherwise see a mismatched pair while the files are
+    /// replaced. A new P-256 key is generated only if the current key is missing or does not match the certificate.
     pub fn reissue(
         &self,
-        present_cert_pem: &str,
-        present_key_pem: &str,
+        current_cert_pem: &str,
+        current_key_pem: &str,
         names: &[Name],
         validity: Duration,
         now: SystemTime,
     ) -> Result<IssuedWithKey> {
-        let certificates = pem::certificates("present certificate", present_cert_pem)?;
+        let certificates = pem::certificates("current certificate", current_cert_pem)?;
         let Some(bytes) = certificates.first() else {
-            return Err(PkiError::pem("present certificate", "is empty"));
+            return Err(PkiError::pem("current certificate", "is empty"));
         };
         let info = inspect_der(bytes)?;
-        let present = der::certificate(bytes)?;
+        let current = der::certificate(bytes)?;
         let leaf = Leaf {
             common_name: info.common_name,
             organization: info.organization,
             names: names.to_vec(),
             uri: None,
-            usage: usage(&present)?,
+            usage: usage(&current)?,
             validity,
         };
-        let (key, key_pem) = next_key(bytes, present_key_pem)?;
+        let (key, key_pem) = next_key(bytes, current_key_pem)?;
         let mut uses = Vec::new();
-        if enciphers(&present) {
+        if has_key_encipherment(&current) {
             uses.push(KeyUsagePurpose::KeyEncipherment);
         }
         Ok(IssuedWithKey {
@@ -47,19 +47,19 @@ impl Authority {
     }
 }
 
-fn next_key(certificate: &[u8], present: &str) -> Result<(KeyPair, Zeroizing<String>)> {
-    let present_key = key::load("present key", present).ok();
-    if let Some(key) = present_key
+fn next_key(certificate: &[u8], current: &str) -> Result<(KeyPair, Zeroizing<String>)> {
+    let current_key = key::load("current key", current).ok();
+    if let Some(key) = current_key
         && authority::has_key(certificate, &key)?
     {
-        return Ok((key, Zeroizing::new(present.to_owned())));
+        return Ok((key, Zeroizing::new(current.to_owned())));
     }
     let fresh = key::generate()?;
     let text = key::to_pem(&fresh);
     Ok((fresh, text))
 }
 
-/// One of the three that kubeadm and quorate make; anything else was made by another hand, and is not to be guessed at.
+/// The extended key usage, if it is one of the three that kubeadm and quorate issue. Any other is an error.
 fn usage(certificate: &X509Certificate<'_>) -> Result<Usage> {
     let extension = certificate.extended_key_usage().ok().flatten();
     let found = extension.map(|it| (it.value.server_auth, it.value.client_auth));
@@ -69,12 +69,12 @@ fn usage(certificate: &X509Certificate<'_>) -> Result<Usage> {
         Some((false, true)) => Ok(Usage::Client),
         Some((false, false)) | None => Err(PkiError::certificate(
             certificate.subject().to_string(),
-            "says of neither side of a connection that it is for it",
+            "has neither the serverAuth nor the clientAuth extended key usage",
         )),
     }
 }
 
-fn enciphers(certificate: &X509Certificate<'_>) -> bool {
+fn has_key_encipherment(certificate: &X509Certificate<'_>) -> bool {
     let usage = certificate.key_usage().ok().flatten();
     usage.is_some_and(|usage| usage.value.key_encipherment())
 }

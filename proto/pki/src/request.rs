@@ -1,4 +1,4 @@
-//! A new key and the request for its certificate.
+//! Generates a key and a certificate signing request (CSR).
 
 use std::fmt;
 
@@ -7,15 +7,14 @@ use zeroize::Zeroizing;
 
 use crate::{PkiError, Result, key};
 
-/// A key that stays on the machine that made it, and the request that leaves it.
+/// A private key, which stays on this machine, and the CSR to send to the CA.
 pub struct KeyRequest {
     pub key_pem: Zeroizing<String>,
     pub csr_pem: String,
 }
 
 impl KeyRequest {
-    /// Makes a P-256 key. The request asks for nothing: what goes into the certificate is the
-    /// issuer's decision alone, so an empty request is also the honest one.
+    /// Generates a P-256 key. The CSR is empty, because the issuer alone decides what the certificate contains.
     pub fn generate() -> Result<Self> {
         let key = key::generate()?;
         let mut params = CertificateParams::default();
@@ -23,7 +22,7 @@ impl KeyRequest {
         let csr_pem = params
             .serialize_request(&key)
             .and_then(|request| request.pem())
-            .map_err(|e| PkiError::crypto("making a certificate request", e))?;
+            .map_err(|e| PkiError::crypto("creating a certificate request", e))?;
         Ok(Self {
             key_pem: key::to_pem(&key),
             csr_pem,

@@ -1,5 +1,5 @@
-//! Refuses clients whose certificates are revoked. rustls would verify the list's signature at each handshake, a third of its
-//! verifications; here the lists are verified once, and read into a set.
+//! Rejects clients whose certificates are revoked. rustls would verify the CRL's signature at each handshake, which is
+//! a third of its signature checks. This verifier checks each CRL once and keeps the serials in a set.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use x509_parser::revocation_list::CertificateRevocationList;
 
 use crate::{PkiError, der};
 
-/// Refuses all that `inner` does, and more.
+/// Adds a revocation check to `inner`.
 #[derive(Debug)]
-pub(crate) struct Unrevoked {
+pub(crate) struct RevocationVerifier {
     inner: Arc<dyn ClientCertVerifier>,
     /// Each CA's name, and the serials that it has revoked.
     revoked: Vec<(Vec<u8>, BTreeSet<BigUint>)>,
 }
 
-impl Unrevoked {
+impl RevocationVerifier {
     /// Each of the CAs must have signed one of the lists.
     pub fn new(
         inner: Arc<dyn ClientCertVerifier>,
@@ -54,11 +54,11 @@ impl Unrevoked {
                 entries.map(|it| it.serial().clone()).collect(),
             ));
         }
-        Ok(Unrevoked { inner, revoked })
+        Ok(RevocationVerifier { inner, revoked })
     }
 }
 
-impl ClientCertVerifier for Unrevoked {
+impl ClientCertVerifier for RevocationVerifier {
     fn verify_client_cert(
         &self,
         leaf: &CertificateDer<'_>,

@@ -1,17 +1,17 @@
-//! Proof among holders of one authority's key: a keyed hash that nobody else can make.
+//! An HMAC that only holders of the CA's key can create or verify.
 
 use crate::Authority;
 use ring::hmac::{HMAC_SHA256, Key, sign, verify};
 
 impl Authority {
-    /// `purpose` keeps seals for one use from being good for another.
+    /// Computes the HMAC of `data`. `purpose` prevents its reuse in another context.
     pub fn seal(&self, purpose: &str, data: &[u8]) -> Vec<u8> {
         sign(&self.seal_key(), &message(purpose, data))
             .as_ref()
             .to_vec()
     }
 
-    /// In constant time.
+    /// Verifies an HMAC in constant time.
     pub fn is_sealed(&self, purpose: &str, data: &[u8], seal: &[u8]) -> bool {
         verify(&self.seal_key(), &message(purpose, data), seal).is_ok()
     }
@@ -34,7 +34,7 @@ mod tests {
     use std::time::{Duration, SystemTime};
 
     #[test]
-    fn only_a_holder_of_the_key_makes_it() {
+    fn only_a_holder_of_the_key_can_create_a_seal() {
         let make = |name| Authority::create(name, Duration::from_secs(60), SystemTime::now());
         let (one, other) = (make("one").unwrap(), make("other").unwrap());
         let seal = one.seal("epoch", b"7");

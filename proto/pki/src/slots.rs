@@ -1,13 +1,11 @@
-//! When to renew: pure arithmetic, so that callers bring the clock and the randomness.
+//! Computes when to renew a certificate. Callers supply the time and the randomness.
 
 use std::time::{Duration, SystemTime};
 
-/// When a certificate is to be renewed: after two thirds of its life, moved by up to a tenth of
-/// that wait.
+/// When to renew a certificate: after two thirds of its lifetime, with jitter.
 ///
-/// `jitter` in 0..1 picks the point between -10 % and +10 %, so that machines enrolled in the
-/// same minute do not come back in the same minute. Values outside are clamped and a NaN counts
-/// as the earliest point, because renewing early is the harmless error.
+/// `jitter` in 0..1 shifts the wait by -10 % to +10 %, so that machines that enrolled together do not renew together.
+/// Other values are clamped. NaN counts as the earliest time, because renewing early is harmless.
 pub fn renew_at(not_before: SystemTime, not_after: SystemTime, jitter: f64) -> SystemTime {
     let life = not_after.duration_since(not_before).unwrap_or_default();
     let jitter = if jitter.is_nan() {
@@ -21,8 +19,8 @@ pub fn renew_at(not_before: SystemTime, not_after: SystemTime, jitter: f64) -> S
         .unwrap_or(not_after)
 }
 
-/// Whether `now` is at or past [`renew_at`], or before the certificate is valid: it was made while the
-/// clock was ahead, and nobody would take it for as long as that.
+/// Whether `now` is at or past [`renew_at`], or before the certificate is valid. In the latter case it was issued while
+/// the clock was ahead, and peers would reject it until then.
 pub fn is_due(not_before: SystemTime, not_after: SystemTime, jitter: f64, now: SystemTime) -> bool {
     now < not_before || now >= renew_at(not_before, not_after, jitter)
 }
@@ -55,16 +53,16 @@ mod tests {
     }
 
     #[test]
-    fn due_from_the_point_on() {
+    fn due_after_the_renewal_time_or_before_validity() {
         let due = |now| is_due(at(10), at(90_010), 0.5, at(now));
-        assert!(due(9), "made while a clock was ahead");
+        assert!(due(9), "issued while a clock was ahead");
         assert!(!due(10) && !due(60_009));
         assert!(due(60_011));
         assert!(due(100_000));
     }
 
     #[test]
-    fn a_certificate_without_life_is_due_at_once() {
+    fn a_certificate_with_no_lifetime_is_due_immediately() {
         assert!(is_due(at(10), at(10), 1.0, at(10)));
         assert!(is_due(at(10), at(5), 1.0, at(10)));
     }

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::identity::{Identity, Role};
 use crate::pinned::PinnedVerifier;
-use crate::revoked::Unrevoked;
+use crate::revoked::RevocationVerifier;
 use crate::{PkiError, Result, der, inspect, key, pem};
 
 /// The one cryptographic provider: ring, with its default suites.
@@ -24,7 +24,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     let made = PROVIDER.get_or_init(|| {
         let mut provider = rustls::crypto::ring::default_provider();
-        // As Go and browsers prefer it: as strong as the keys are, and processors have instructions for its hash.
+        // Go and browsers prefer this suite. It is as strong as the keys, and CPUs accelerate its hash.
         let first = CipherSuite::TLS13_AES_128_GCM_SHA256;
         provider.cipher_suites.sort_by_key(|it| it.suite() != first);
         Arc::new(provider)
@@ -32,11 +32,11 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::clone(made)
 }
 
-/// Offered beside HTTP/2 by whoever is no agent, and never chosen. It says in the clear where to wait, so that people are not behind
-/// thousands of agents; it gives no right.
+/// An ALPN protocol that clients other than agents offer besides HTTP/2, and that is never selected. It lets the
+/// coordinator queue users separately from thousands of agents before the handshake. It grants no permissions.
 pub const OPERATOR: &[u8] = b"quorate-operator";
 
-/// Own certificate (leaf first), its key, and the CAs the other side may have.
+/// A certificate chain (leaf first), its key, and the CAs that are trusted for the peer.
 #[derive(Clone)]
 pub struct TlsMaterial {
     pub cert_chain_pem: String,
@@ -68,7 +68,7 @@ pub fn mutual_server_config(material: &TlsMaterial, crl_pem: Option<&str>) -> Re
         .map_err(|e| PkiError::tls("client verification", e))?;
     if let Some(text) = crl_pem {
         let lists = pem::revocation_lists("revocation list", text)?;
-        verifier = Arc::new(Unrevoked::new(verifier, &lists, &cas)?);
+        verifier = Arc::new(RevocationVerifier::new(verifier, &lists, &cas)?);
     }
     let chain = pem::certificates("server certificate", &material.cert_chain_pem)?;
     let config = ServerConfig::builder_with_provider(provider())
@@ -86,7 +86,7 @@ pub fn mutual_server_config(material: &TlsMaterial, crl_pem: Option<&str>) -> Re
 /// from the bundle if the chain lacks it.
 pub fn enroll_server_config(material: &TlsMaterial) -> Result<ServerConfig> {
     let mut chain = pem::certificates("server certificate", &material.cert_chain_pem)?;
-    complete(&mut chain, &material.ca_bundle_pem)?;
+    append_ca(&mut chain, &material.ca_bundle_pem)?;
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(|e| PkiError::tls("versions", e))?
@@ -116,7 +116,7 @@ pub fn client_config(material: &TlsMaterial) -> Result<ClientConfig> {
     Ok(config)
 }
 
-/// A client that knows the hash of the CA's key and nothing else, for enrolment. The chain must
+/// A client that knows the hash of the CA's key and nothing else, for enrollment. The chain must
 /// contain that CA and the CA must have signed the server's certificate; name and dates are
 /// checked as always.
 pub fn pinned_client_config(pin: &str) -> Result<ClientConfig> {
@@ -141,8 +141,8 @@ pub fn anonymous_client_config(ca_bundle_pem: &str) -> Result<ClientConfig> {
     Ok(harden_client(config))
 }
 
-/// A client for servers that are not ours (etcd, kube-apiserver): TLS 1.2 as well and no ALPN.
-/// The pair is certificate chain and key.
+/// A client for etcd and kube-apiserver: it also allows TLS 1.2 and uses no ALPN. `pair` is the certificate chain and
+/// the key.
 pub fn plain_https_client_config(
     ca_bundle_pem: &str,
     pair: Option<(&str, &str)>,
@@ -161,7 +161,7 @@ pub fn plain_https_client_config(
             .map_err(|e| PkiError::tls("client certificate", e))?,
         None => builder.with_no_client_auth(),
     };
-    // A probe is to learn whether a full handshake works.
+    // A probe must test a full handshake.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
@@ -190,8 +190,8 @@ fn root_store(cas: &[CertificateDer<'static>]) -> Result<RootCertStore> {
     Ok(roots)
 }
 
-/// Appends the CA that signed the last certificate of the chain, unless that is one already.
-fn complete(chain: &mut Vec<CertificateDer<'static>>, bundle: &str) -> Result<()> {
+/// Appends the CA that signed the chain's last certificate, unless the chain already ends in a CA.
+fn append_ca(chain: &mut Vec<CertificateDer<'static>>, bundle: &str) -> Result<()> {
     let Some(last) = chain.last() else {
         return Ok(());
     };

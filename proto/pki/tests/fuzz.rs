@@ -1,4 +1,4 @@
-//! PEM and DER from elsewhere: read or refused, never a panic, and nothing that was changed passes for what it was.
+//! Fuzzes the PEM and DER parsers: they never panic, and never accept modified signed data.
 
 #[path = "../../src/fuzz.rs"]
 mod fuzz;
@@ -12,20 +12,20 @@ use std::time::{Duration, SystemTime};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
-struct Made {
+struct Fixtures {
     authority: Authority,
     leaf_pem: String,
     key_pem: String,
     request_pem: String,
 }
 
-/// Made once: keys take longer than cases.
-static MADE: LazyLock<Made> = LazyLock::new(|| {
+/// Created once, because generating keys takes longer than a test case.
+static FIXTURES: LazyLock<Fixtures> = LazyLock::new(|| {
     let now = SystemTime::now();
     let day = Duration::from_secs(86_400);
     let authority = Authority::create("ours", day, now).expect("a CA");
     let issued = authority.issue(&leaf(), now).expect("a leaf");
-    Made {
+    Fixtures {
         authority,
         leaf_pem: issued.issued.cert_pem,
         key_pem: issued.key_pem.to_string(),
@@ -64,35 +64,35 @@ proptest! {
 
     #[test]
     fn fuzz_pem(text in fuzz::damaged_text(&[
-        &MADE.leaf_pem, &MADE.key_pem, &MADE.request_pem, MADE.authority.cert_pem(),
+        &FIXTURES.leaf_pem, &FIXTURES.key_pem, &FIXTURES.request_pem, FIXTURES.authority.cert_pem(),
     ])) {
         let _ = inspect_pem(&text);
         let _ = spki_pin_of_cert_pem(&text);
-        let _ = Authority::load(&text, &MADE.key_pem);
-        // A key that is refused is not quoted.
-        if let Err(error) = Authority::load(MADE.authority.cert_pem(), &text) {
-            let line = MADE.key_pem.lines().nth(1).expect("the key's text");
-            let told = format!("{error} {error:?}");
-            prop_assert!(!told.contains(&line[..40]));
+        let _ = Authority::load(&text, &FIXTURES.key_pem);
+        // The error must not quote the rejected key.
+        if let Err(error) = Authority::load(FIXTURES.authority.cert_pem(), &text) {
+            let line = FIXTURES.key_pem.lines().nth(1).expect("the key's text");
+            let message = format!("{error} {error:?}");
+            prop_assert!(!message.contains(&line[..40]));
         }
     }
 
     #[test]
-    fn fuzz_der(bytes in fuzz::damaged(vec![der(&MADE.leaf_pem), der(MADE.authority.cert_pem())])) {
+    fn fuzz_der(bytes in fuzz::damaged(vec![der(&FIXTURES.leaf_pem), der(FIXTURES.authority.cert_pem())])) {
         let _ = inspect_der(&bytes);
         let _ = spki_pin_of_cert_der(&bytes);
         let _ = Identity::from_cert_der(&bytes);
     }
 
-    /// A request says who asks by its key alone; one whose signed part was changed on the way is not signed. Around it a reader may let
-    /// some pass, which says nothing of the key.
+    /// A CSR whose signed part was modified is never signed. The parser may tolerate changes outside that part, which
+    /// do not affect the key.
     #[test]
     fn fuzz_requests(bytes in fuzz::damaged(vec![
-        CertificateSigningRequestDer::from_pem_slice(MADE.request_pem.as_bytes()).expect("PEM").to_vec(),
+        CertificateSigningRequestDer::from_pem_slice(FIXTURES.request_pem.as_bytes()).expect("PEM").to_vec(),
     ])) {
-        let original = CertificateSigningRequestDer::from_pem_slice(MADE.request_pem.as_bytes()).expect("PEM");
+        let original = CertificateSigningRequestDer::from_pem_slice(FIXTURES.request_pem.as_bytes()).expect("PEM");
         let text = pem("CERTIFICATE REQUEST", &bytes);
-        let signed = MADE.authority.sign_request(&text, &leaf(), SystemTime::now());
+        let signed = FIXTURES.authority.sign_request(&text, &leaf(), SystemTime::now());
         if let Ok(issued) = signed {
             let info = &inspect_pem(&issued.cert_pem).expect("ours")[0];
             prop_assert!(!info.is_ca);

@@ -1,4 +1,4 @@
-//! What ends up in a certificate.
+//! The contents of issued certificates.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -24,22 +24,24 @@ fn names(texts: &[&str]) -> Vec<Name> {
 }
 
 #[test]
-fn a_greedy_request_gets_what_the_leaf_says() {
+fn requested_names_and_extensions_are_ignored() {
     let ca = authority("ca 1");
     let key = KeyPair::generate().unwrap();
-    let mut wish = CertificateParams::new(vec!["coordinator.example".to_owned()]).unwrap();
-    wish.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    wish.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    wish.distinguished_name.push(DnType::CommonName, "root");
-    wish.distinguished_name
+    let mut params = CertificateParams::new(vec!["coordinator.example".to_owned()]).unwrap();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params.distinguished_name.push(DnType::CommonName, "root");
+    params
+        .distinguished_name
         .push(DnType::OrganizationName, "system:masters");
-    wish.subject_alt_names.push(SanType::URI(
+    params.subject_alt_names.push(SanType::URI(
         "spiffe://quorate/admin/root".try_into().unwrap(),
     ));
-    // An extension nobody knows: ignored as well, rather than an error.
-    wish.custom_extensions
+    // An unknown extension is ignored too, and is not an error.
+    params
+        .custom_extensions
         .push(CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]));
-    let csr = wish.serialize_request(&key).unwrap().pem().unwrap();
+    let csr = params.serialize_request(&key).unwrap().pem().unwrap();
 
     let issued = ca.sign_request(&csr, &agent_leaf(), now()).unwrap();
     let info = inspect_pem(&issued.cert_pem).unwrap().remove(0);
@@ -92,7 +94,7 @@ fn the_requester_must_hold_the_key() {
 }
 
 #[test]
-fn weak_and_odd_keys_are_refused() {
+fn weak_and_unsupported_keys_are_refused() {
     let ca = authority("ca 1");
     let dir = tempfile::tempdir().unwrap();
     for (arguments, accepted) in [
@@ -155,7 +157,7 @@ fn a_kubernetes_leaf_reads_back() {
     assert!(pair_matches(&issued.issued.cert_pem, &issued.key_pem));
 }
 
-/// Made by a member whose clock is two hours ahead.
+/// The certificate is issued by a member whose clock is two hours ahead.
 #[test]
 fn a_clusters_certificates_are_valid_elsewhere_at_once() {
     let ahead = now() + Duration::from_secs(2 * 3600);
@@ -174,7 +176,7 @@ fn a_clusters_certificates_are_valid_elsewhere_at_once() {
             .output()
             .unwrap();
         assert_eq!(verify.status.success(), of_cluster, "{verify:?}");
-        // Renewals count from here, whatever the validity begins with.
+        // Renewal counts from the time of issue, not from the start of validity.
         let info = inspect_pem(&made.issued.cert_pem).unwrap().remove(0);
         let off = ahead.duration_since(info.issued).unwrap();
         assert!(off < Duration::from_secs(1), "{off:?}");
@@ -182,7 +184,7 @@ fn a_clusters_certificates_are_valid_elsewhere_at_once() {
 }
 
 #[test]
-fn leaves_that_make_no_sense_are_refused() {
+fn invalid_leaves_are_refused() {
     let ca = authority("ca 1");
     let good = agent_leaf();
     let text = |t: &str| t.to_owned();
@@ -258,7 +260,7 @@ fn dates_stay_within_the_ca() {
     let long = ca.issue(&leaf(DAY * 100), start + DAY).unwrap().issued;
     assert_eq!(long.not_after, start + DAY * 10);
 
-    // As soon as the CA exists: its own date is the limit.
+    // A certificate is never valid before its CA.
     let early = ca.issue(&leaf(DAY), start - skew).unwrap().issued;
     assert_eq!(early.not_before, start - skew);
 
@@ -296,7 +298,7 @@ fn the_same_key_twice_gets_two_serials() {
 }
 
 #[test]
-fn a_ca_needs_a_name_and_a_life() {
+fn a_ca_needs_a_valid_name_and_lifetime() {
     for name in ["", "a\nb", &"a".repeat(65)] {
         assert!(Authority::create(name, DAY, now()).is_err(), "{name:?}");
     }

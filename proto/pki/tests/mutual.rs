@@ -1,4 +1,4 @@
-//! Both sides show a certificate.
+//! Mutual TLS.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -108,7 +108,7 @@ fn expired_and_future_certificates_are_refused() {
 }
 
 #[test]
-fn a_certificate_is_good_for_its_side_only() {
+fn the_extended_key_usage_is_enforced() {
     let ca = authority("ca 1");
     let wrong_client = Leaf {
         usage: Usage::Server,
@@ -228,7 +228,7 @@ fn only_the_probe_speaks_tls_1_2() {
 }
 
 #[test]
-fn the_probe_can_show_a_certificate() {
+fn the_probe_can_present_a_client_certificate() {
     let ca = authority("etcd-ca");
     let agent = ca.issue(&agent_leaf(), now()).unwrap();
     let mut server = mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap();
@@ -242,7 +242,7 @@ fn the_probe_can_show_a_certificate() {
 }
 
 #[test]
-fn material_that_does_not_fit_is_refused_when_configured() {
+fn invalid_material_is_refused_when_configured() {
     let ca = authority("ca 1");
     let good = issued(&ca, &server_leaf());
     let other_key = TlsMaterial {
@@ -269,7 +269,7 @@ fn material_that_does_not_fit_is_refused_when_configured() {
             let text = format!("{error:?} {bad:?}");
             assert!(error.is_some(), "{text}");
             let secret = bad.key_pem.lines().nth(1).unwrap();
-            assert!(!text.contains(secret), "shows the key");
+            assert!(!text.contains(secret), "the error contains the key");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A machine that knows only the hash of the CA's key.
+//! Enrollment by a machine that knows only the hash of the CA's key.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -64,13 +64,13 @@ fn a_wrong_pin_is_refused_before_any_data() {
     let refusal = outcome.client_refusal();
     assert!(refusal.contains("PinMismatch"), "{refusal}");
     assert!(refusal.contains(&ca.spki_pin()), "{refusal}");
-    assert!(outcome.server.is_err(), "the server is told");
+    assert!(outcome.server.is_err(), "the server receives an alert");
 }
 
 #[test]
-fn another_server_cannot_lend_itself_the_pinned_ca() {
-    // The CA certificate is public: an attacker can present it, but it did not sign his leaf.
-    // With the same CA name, so that the name alone does not give it away.
+fn presenting_the_pinned_ca_is_not_enough() {
+    // The CA certificate is public, so an attacker can present it, but it did not sign the attacker's leaf. The
+    // attacker's CA has the same name, so that only the signature differs.
     let (ca, attacker) = (authority("ca 1"), authority("ca 1"));
     let mut material = issued(&attacker, &server_leaf());
     material.cert_chain_pem.push_str(ca.cert_pem());
@@ -142,7 +142,7 @@ fn a_pin_of_a_leaf_in_the_chain_is_refused() {
 }
 
 #[test]
-fn name_and_dates_count_as_always() {
+fn names_and_dates_are_still_checked() {
     let ca = authority("ca 1");
     let client = || pinned_client_config(&ca.spki_pin()).unwrap();
     let server = |leaf: &Leaf| enroll_server_config(&issued(&ca, leaf)).unwrap();
@@ -183,7 +183,7 @@ fn an_expired_or_future_ca_is_refused() {
 }
 
 #[test]
-fn a_pinned_client_has_nothing_to_show_to_the_main_port() {
+fn a_pinned_client_is_refused_on_the_main_port() {
     let ca = authority("ca 1");
     let mut material = issued(&ca, &server_leaf());
     material.cert_chain_pem.push_str(ca.cert_pem());

@@ -1,4 +1,4 @@
-//! What is read from certificates, and what is shown of them.
+//! Reading names and identities from certificates, and redacting keys in Debug output.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -78,7 +78,7 @@ fn debug_output_hides_keys() {
 }
 
 #[test]
-fn authorities_can_be_shared_between_threads() {
+fn cas_can_be_shared_between_threads() {
     fn shared<T: Send + Sync + 'static>() {}
     shared::<Authority>();
     shared::<quorate_pki::Hot<Authority>>();

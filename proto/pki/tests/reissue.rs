@@ -1,4 +1,4 @@
-//! Certificates in the place of those that kubeadm made.
+//! Reissuing certificates that kubeadm created.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -12,7 +12,7 @@ fn names(texts: &[&str]) -> Vec<Name> {
 }
 
 #[test]
-fn keeps_subject_uses_and_key() {
+fn keeps_subject_usages_and_key() {
     let ca = authority("kubernetes");
     for usage in [Usage::Server, Usage::Client, Usage::Both] {
         let leaf = Leaf {
@@ -32,7 +32,7 @@ fn keeps_subject_uses_and_key() {
         assert_eq!(info.names, wanted);
         assert_eq!(info.subject, "O=system:masters, CN=kube-apiserver");
         assert!(pair_matches(&new.issued.cert_pem, &new.key_pem));
-        // Another certificate's key, or none, is replaced.
+        // A matching key is kept. A mismatched or missing key is replaced.
         assert_eq!(*new.key_pem, *old.key_pem);
         for lost in [&*ca.issue(&leaf, now()).unwrap().key_pem, ""] {
             let fresh = ca
@@ -55,9 +55,9 @@ fn keeps_subject_uses_and_key() {
     }
 }
 
-/// As kubeadm makes them unless told otherwise.
+/// kubeadm uses RSA keys by default.
 #[test]
-fn keeps_an_rsa_key_and_its_uses() {
+fn keeps_an_rsa_key_and_its_usages() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path();
     let extensions = "basicConstraints=critical,CA:true\nkeyUsage=critical,digitalSignature,keyEncipherment,keyCertSign\n";
@@ -103,7 +103,7 @@ fn keeps_an_rsa_key_and_its_uses() {
 }
 
 #[test]
-fn what_is_for_neither_side_is_refused() {
+fn a_certificate_without_extended_key_usage_is_refused() {
     let ca = authority("ca");
     let wrong = ca.reissue(ca.cert_pem(), ca.key_pem(), &[], DAY, now());
     assert!(wrong.is_err());

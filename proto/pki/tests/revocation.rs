@@ -9,7 +9,7 @@ use quorate_pki::{client_config, mutual_server_config};
 const HOST: &str = "coordinator.example";
 
 #[test]
-fn the_revoked_certificate_is_refused_and_its_neighbour_is_not() {
+fn only_the_revoked_certificate_is_refused() {
     let ca = authority("ca 1");
     let (revoked, fine) = (
         ca.issue(&agent_leaf(), now()).unwrap(),
@@ -60,7 +60,7 @@ fn every_ca_of_the_bundle_needs_a_list() {
 
     let error = mutual_server_config(&server, Some(&list(&new))).unwrap_err();
     assert!(error.to_string().contains("CN=ca 1"), "{error}");
-    // A list by somebody who only has the CA's name does not count.
+    // A list signed by another CA with the same name does not count.
     let fake = list(&new) + &list(&authority("ca 1"));
     assert!(mutual_server_config(&server, Some(&fake)).is_err());
     assert!(mutual_server_config(&server, Some("")).is_err());

@@ -1,4 +1,4 @@
-//! CAs made by other tools, and what OpenSSL thinks of our certificates.
+//! Loading CAs that other tools created, and verifying quorate's certificates with OpenSSL.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -12,7 +12,7 @@ use quorate_pki::{
     signed_by,
 };
 
-/// `openssl` for the key, and for the form it is stored in.
+/// The `openssl` command that generates a key, a marker in its PEM, and a description.
 const KEYS: &[(&str, &str, &str)] = &[
     (
         "genrsa -traditional -out ca.key 2048",
@@ -148,7 +148,7 @@ fn our_own_ca_and_leaves_verify_with_openssl() {
 }
 
 #[test]
-fn keys_that_do_not_belong_are_refused() {
+fn mismatched_keys_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (cert, _) = make_ca(dir.path(), KEYS[0].0, "/CN=one", KUBEADM);
     for (command, _, what) in KEYS {
@@ -180,7 +180,7 @@ fn the_right_certificate_of_a_bundle_is_taken() {
 }
 
 #[test]
-fn names_of_cas_survive_or_are_refused() {
+fn a_ca_subject_is_preserved_or_refused() {
     let dir = tempfile::tempdir().unwrap();
     let key = "ecparam -name prime256v1 -genkey -noout -out ca.key";
     for (subject, usable) in [
@@ -202,7 +202,7 @@ fn names_of_cas_survive_or_are_refused() {
 }
 
 #[test]
-fn certificates_that_are_no_ca_are_refused() {
+fn non_ca_certificates_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let key = "ecparam -name prime256v1 -genkey -noout -out ca.key";
     for extensions in [
@@ -220,7 +220,7 @@ fn certificates_that_are_no_ca_are_refused() {
 }
 
 #[test]
-fn keys_that_cannot_be_used_are_named() {
+fn unusable_keys_are_explained() {
     let dir = tempfile::tempdir().unwrap();
     let (cert, key) = make_ca(dir.path(), KEYS[2].0, "/CN=x", KUBEADM);
     openssl(
@@ -246,7 +246,7 @@ fn keys_that_cannot_be_used_are_named() {
 }
 
 #[test]
-fn tls_takes_kubeadms_key_forms() {
+fn tls_accepts_kubeadms_key_formats() {
     let ca = authority("ca 1");
     let dir = tempfile::tempdir().unwrap();
     for (command, marker, what) in KEYS {

@@ -1,4 +1,4 @@
-//! `tests/run bench agent`: what the packaged agent costs a real host while nothing happens.
+//! `tests/run bench agent`: the memory and CPU that the packaged agent uses on an idle host.
 
 use super::{CLUSTER, NODES};
 use crate::kit;
@@ -12,19 +12,19 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 const FORMED: Duration = Duration::from_secs(900);
-/// Until reports are as rare as at rest, and the threads of orders have ended.
+/// Time for reports to slow to the idle interval, and for the threads of orders to exit.
 const SETTLED: Duration = Duration::from_secs(20);
-/// Four heartbeats and reports of a worker.
-const LOOKS: u32 = 60;
+/// Covers four heartbeats and reports of a worker.
+const SAMPLES: u32 = 60;
 const EVERY: Duration = Duration::from_secs(1);
-/// In a second with no more than this, nothing is done but to answer a ping or systemd's watchdog.
+/// A second with no more CPU time than this only answered a ping or systemd's watchdog.
 const QUIET: Duration = Duration::from_millis(1);
 
 #[derive(Serialize)]
 struct Cost {
     role: &'static str,
     resident_mib: f64,
-    /// The rest is pages of the program and of libraries, which the kernel may drop.
+    /// The remainder is pages of the binary and libraries, which the kernel can evict.
     anonymous_mib: f64,
     percent_of_a_core: f64,
     quiet_seconds_a_minute: usize,
@@ -36,10 +36,10 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
     let processes: Result<Vec<String>> = fleet.nodes.iter().map(process).collect();
     let processes = processes?;
     let (begun, mut used) = (Instant::now(), NODES.map(|_| Vec::new()));
-    for look in 0..=LOOKS {
-        sleep((EVERY * look).saturating_sub(begun.elapsed()));
+    for sample in 0..=SAMPLES {
+        sleep((EVERY * sample).saturating_sub(begun.elapsed()));
         for ((host, process), used) in fleet.nodes.iter().zip(&processes).zip(&mut used) {
-            used.push(Used::of(host, process)?);
+            used.push(CpuTime::of(host, process)?);
         }
     }
     let mut costs = Vec::new();
@@ -64,7 +64,7 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
     Ok(())
 }
 
-/// And what each of the nodes is.
+/// Forms a cluster, and returns it with the role of each node.
 fn form() -> Result<(Fleet, [&'static str; 3])> {
     let lab = Lab::open()?;
     let debs = lab.debs(&["etcd-server", "etcd-client", "haproxy"])?;
@@ -82,15 +82,15 @@ fn form() -> Result<(Fleet, [&'static str; 3])> {
     Ok((fleet, roles))
 }
 
-/// `used`: up to each look.
-fn cost(host: &Host, role: &'static str, used: &[Used]) -> Result<Cost> {
+/// `used` holds the cumulative CPU time at each sample.
+fn cost(host: &Host, role: &'static str, used: &[CpuTime]) -> Result<Cost> {
     let status = host.ok(["cat", &format!("{}/status", process(host)?)])?;
     let mib = |key| anyhow::Ok(kib_of(&status, key)? as f64 / 1024.0);
     let all: Duration = used
         .windows(2)
         .map(|it| it[1].all.saturating_sub(it[0].all))
         .sum();
-    // Less than before: a thread has ended, which is not quiet either.
+    // A decrease means that a thread exited, so that second was not quiet either.
     let each = used
         .windows(2)
         .filter_map(|it| it[1].threads.checked_sub(it[0].threads));
@@ -98,38 +98,38 @@ fn cost(host: &Host, role: &'static str, used: &[Used]) -> Result<Cost> {
         role,
         resident_mib: mib("VmRSS:")?,
         anonymous_mib: mib("RssAnon:")?,
-        percent_of_a_core: 100.0 * all.div_duration_f64(EVERY * LOOKS),
+        percent_of_a_core: 100.0 * all.div_duration_f64(EVERY * SAMPLES),
         quiet_seconds_a_minute: each.filter(|it| *it <= QUIET).count(),
     })
 }
 
-/// Processor time by /proc, as systemd does not count it under every cgroup v1.
-struct Used {
-    /// With the programs that the agent has run, in clock ticks of 10 ms.
+/// CPU time from /proc, because systemd does not account it on every cgroup v1 setup.
+struct CpuTime {
+    /// Includes child processes. The resolution is 10 ms.
     all: Duration,
-    /// Of the threads that it has now, exactly.
+    /// The exact time of the current threads.
     threads: Duration,
 }
 
-impl Used {
+impl CpuTime {
     fn of(host: &Host, process: &str) -> Result<Self> {
         let script = r#"cat "$1/stat" "$1"/task/*/schedstat"#;
-        // It fails for a thread that ends just now.
+        // cat fails if a thread exits meanwhile.
         let said = host.run(["sh", "-c", script, "sh", process])?.stdout;
-        let (stat, threads) = said.split_once('\n').context("the agent has ended")?;
+        let (stat, threads) = said.split_once('\n').context("the agent has exited")?;
         let (_, fields) = stat.rsplit_once(')').context("no process")?;
         // User and system time, its own and its children's.
         let ticks = fields.split_whitespace().skip(11).take(4);
         let ticks: u32 = ticks.map(str::parse::<u32>).sum::<Result<_, _>>()?;
         let threads = threads.lines().filter_map(|it| it.split(' ').next());
-        Ok(Used {
+        Ok(CpuTime {
             all: Duration::from_millis(10) * ticks,
             threads: Duration::from_nanos(threads.map(str::parse::<u64>).sum::<Result<_, _>>()?),
         })
     }
 }
 
-/// The agent's folder in /proc.
+/// The agent's directory in /proc.
 fn process(host: &Host) -> Result<String> {
     let said = host.ok([
         "systemctl",

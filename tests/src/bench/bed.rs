@@ -1,7 +1,7 @@
-//! The hosts of the benchmark: everything installed, nothing formed, as often as wanted.
+//! The benchmark's hosts, with all software installed and no cluster.
 //!
-//! A first forming installs packages, programs and images everywhere. After it, each wipe takes cluster and product back to where
-//! they were: the tools' files by hand, the product's state from a copy made before.
+//! Forming a first cluster installs packages, binaries and images. After that, each wipe deletes the cluster's files,
+//! and quorate's state is restored from a copy that was made beforehand.
 
 use super::report::Figure;
 use super::{CLUSTER, NODES};
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use std::thread;
 use std::time::Duration;
 
-/// The forming that installs: packages are fetched and images imported on two cores.
+/// The first formation fetches packages and imports images on two cores.
 const INSTALL: Duration = Duration::from_secs(900);
 const COORDINATOR_STATE: &str = "/var/lib/quorate";
 const AGENT_STATE: &str = "/var/lib/quorate-agent";
@@ -21,9 +21,9 @@ const COPY: &str = "/var/tmp/state-before.tar";
 pub trait Plain: Sync {
     fn serial(&self) -> Result<Figure>;
     fn at_once(&self) -> Result<Figure>;
-    /// Whether all members vote and all nodes are ready: an error or `false` is "not yet".
+    /// Whether all members vote and all nodes are ready. An error also means "not yet".
     fn usable(&self) -> Result<bool>;
-    /// Takes one host back to installed and empty, whoever formed what is on it.
+    /// Removes the cluster from a host, whichever tool formed it, and keeps the installed software.
     fn wipe(&self, host: &Host) -> Result<()>;
 }
 
@@ -48,7 +48,7 @@ impl Bed {
         let tools = lab.debs(&["etcd-client"])?;
         let fleet = Fleet::new(lab, &NODES)?;
         kubernetes::add_artifacts(&fleet)?;
-        // etcdctl, for the benchmark's own look at the members.
+        // The benchmark reads the member list with etcdctl.
         let tools: Vec<_> = std::fs::read_dir(tools)?
             .map(|entry| Ok(entry?.path()))
             .collect::<Result<_>>()?;
@@ -63,7 +63,7 @@ impl Bed {
         let bed = Bed { fleet, text };
         bed.stop_product()?;
         for (host, folder) in bed.states() {
-            // Artifacts never change; what was fetched once need not be fetched again.
+            // Artifacts never change, so they are kept between rounds.
             host.ok([
                 "tar",
                 "--directory",
@@ -94,7 +94,7 @@ impl Bed {
             .collect()
     }
 
-    /// Leaves only what is installed. The product is stopped, so that it neither helps nor costs the plain tools.
+    /// Leaves only the installed software. quorate is stopped, so that it neither helps nor slows the plain tools.
     pub fn wipe(&self, plain: &dyn Plain) -> Result<()> {
         self.stop_product()?;
         on_each(&self.fleet.nodes, |host| plain.wipe(host)).map(drop)
@@ -111,7 +111,7 @@ impl Bed {
         Ok(())
     }
 
-    /// Coordinator and agents as they were when nothing had been applied.
+    /// Starts the coordinator and the agents with their state from before the first `apply`.
     pub fn start_product(&self) -> Result<()> {
         for (host, folder) in self.states() {
             host.ok([
@@ -126,7 +126,7 @@ impl Bed {
                 "artifacts",
                 "!",
                 "-name",
-                // What it knows of installed programs belongs to what is installed.
+                // The record of installed programs must match what is still installed.
                 "programs.json",
                 "-exec",
                 "rm",
@@ -149,13 +149,13 @@ impl Bed {
         Ok(())
     }
 
-    /// Founder first.
+    /// The bootstrap node is first.
     pub fn nodes(&self) -> &[Host] {
         &self.fleet.nodes
     }
 }
 
-/// On all hosts at the same time.
+/// Runs `work` on all hosts in parallel.
 pub fn on_each<T: Send>(
     hosts: &[Host],
     work: impl Fn(&Host) -> Result<T> + Sync,

@@ -1,8 +1,7 @@
-//! `tests/run bench endpoint`: how long moving a cluster's endpoint takes, and what its clients notice.
+//! `tests/run bench endpoint`: how long an endpoint rotation takes, and how it affects clients.
 //!
-//! - [`real`]: real hosts, with clients that call, by quorate and by the [`plain`] recipe.
-//! - [`simulated`]: how it grows with the workers, by simulated agents before a real coordinator; [`report`]: the table and the file;
-//!   [`trail`]: how long the stages lasted.
+//! [`real`] rotates real hosts under load, with quorate and with the [`plain`] manual procedure. [`simulated`] measures
+//! how the time grows with the number of workers.
 
 mod plain;
 mod real;
@@ -19,12 +18,12 @@ use report::Report;
 use std::path::PathBuf;
 
 pub struct Options {
-    /// Whether real hosts are to be moved too.
+    /// Whether to measure on real hosts too.
     pub real: bool,
     pub clients: Clients,
-    /// Workers beside three control planes, one cluster after the other.
+    /// The numbers of workers to measure, each in a cluster with three control planes.
     pub workers: Vec<usize>,
-    /// What every simulated order takes where the coordinator's own share is measured.
+    /// The duration of each simulated order in the run that measures the coordinator's overhead.
     pub order_ms: u64,
     pub out: Option<PathBuf>,
 }
@@ -45,7 +44,7 @@ pub fn run(options: &Options) -> Result<()> {
         simulated::measure(*workers, options.order_ms, |figure| {
             println!("{figure}");
             report.simulated.push(figure);
-            // Also what came before an error is worth having.
+            // Write after each figure, so that a later error does not lose it.
             report.write(&out)
         })?;
     }

@@ -5,11 +5,11 @@ use anyhow::{Context, Result, ensure};
 use std::path::Path;
 use std::process::Command;
 
-/// Where they lie on the hosts.
+/// Their directory on the hosts.
 pub const FOLDER: &str = "/etc/plain-etcd";
 const CURVE: [&str; 4] = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"];
 
-/// One authority, and one certificate for all members' servers, peers and clients: what a short guide does.
+/// Installs one CA, and one certificate for all servers, peers and clients, as short guides do.
 pub fn install(hosts: &[Host]) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let at = |name: &str| folder.path().join(name);
@@ -21,13 +21,13 @@ pub fn install(hosts: &[Host]) -> Result<()> {
         .collect();
     let names = format!("subjectAltName={}", names.join(","));
     let usage = "extendedKeyUsage=serverAuth,clientAuth";
-    let (authority, key) = (ca.to_string_lossy(), ca_key.to_string_lossy());
+    let (ca_path, key) = (ca.to_string_lossy(), ca_key.to_string_lossy());
     openssl(
         &at("member.key"),
         &at("member.crt"),
         "/CN=member",
         &[
-            "-CA", &authority, "-CAkey", &key, "-addext", &names, "-addext", usage,
+            "-CA", &ca_path, "-CAkey", &key, "-addext", &names, "-addext", usage,
         ],
     )?;
     for host in hosts {

@@ -1,9 +1,8 @@
-//! `tests/run bench fleet`: what thousands of agents cost one coordinator, and how quick it stays, beside peers under the same load.
+//! `tests/run bench fleet`: a coordinator's resource use and latency with thousands of agents, compared with etcd and
+//! NATS under the same load.
 //!
-//! - [`figures`]: what is measured and aimed at; [`report`]: the table and the file; [`samples`]: latencies;
-//! - [`store`]: the disk alone; [`size`]: fleets of several sizes; [`orders`], [`status`], [`heartbeats`], [`slow`], [`storm`]: the largest
-//!   at work; [`clusters`]: many small ones;
-//! - [`peers`]: etcd and nats; [`quick`]: a small fleet against what was recorded, which the ordinary tests run too.
+//! [`figures`] lists the measurements and their targets. [`quick`] compares a small fleet with recorded results, and
+//! also runs with the unit tests.
 
 mod clusters;
 mod figures;
@@ -28,15 +27,15 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const MIB: f64 = 1024.0 * 1024.0;
-/// After the last connection, until memory that was needed for handshakes is free again. The same for all servers.
+/// The wait after the last connection, for handshake memory to be freed. It is the same for all servers.
 const SETTLED: Duration = Duration::from_secs(5);
-/// The smallest fleet is a hundredth, and has workers.
-const FEWEST: usize = 500;
+/// The smallest fleet is a hundredth of this, and must still have workers.
+const MIN_AGENTS: usize = 500;
 
-/// No part begins later than this, so that all of it is over in a quarter of an hour on a slow machine, too.
+/// No part starts later than this, so that the run ends within 15 minutes even on a slow machine.
 const LATEST: Duration = Duration::from_secs(600);
 
-/// What can be left out.
+/// The parts that `--only` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Part {
     /// Commits and certificates, without a network
@@ -45,7 +44,7 @@ pub enum Part {
     Fleet,
     Etcd,
     Nats,
-    /// Clusters of a hundredth, a tenth and half of the agents, to see how it grows
+    /// Clusters with 1 %, 10 % and 50 % of the agents, to measure scaling
     Growth,
     /// The agents in clusters of ten
     Clusters,
@@ -60,7 +59,10 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     let agents = options.agents;
-    ensure!(agents >= FEWEST, "--agents: at least {FEWEST}");
+    ensure!(
+        agents >= MIN_AGENTS,
+        "--agents must be at least {MIN_AGENTS}"
+    );
     let out = options.out.clone();
     let out = out.unwrap_or_else(|| super::default_out("fleet.json"));
     allow_files()?;
@@ -75,14 +77,14 @@ pub fn run(options: &Options) -> Result<()> {
             true => measure(*part, &mut report, agents),
             false => Err(anyhow!("no time is left")),
         };
-        // The others are worth having all the same.
+        // Continue with the other parts.
         if let Err(error) = measured {
             println!("{part:?}: {error:#}");
             failed.push(part);
         }
     }
     println!("\n{report}\nas JSON: {}", out.display());
-    ensure!(failed.is_empty(), "not measured to the end: {failed:?}");
+    ensure!(failed.is_empty(), "these parts failed: {failed:?}");
     Ok(())
 }
 

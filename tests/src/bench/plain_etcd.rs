@@ -1,4 +1,5 @@
-//! Debian's etcd with etcdctl, as a short script does it: `member add`, start, next; again after a pause when it is rejected.
+//! Forms a cluster with Debian's etcd and etcdctl, as a short script would: `member add`, start, next member. Rejected
+//! calls are retried.
 
 use super::bed::{Bed, Plain, on_each};
 use super::etcd_pki::{self, FOLDER};
@@ -10,17 +11,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub const NOT_COMPARABLE: &[&str] = &[
-    "certificates of the plain members were made beforehand; quorate makes and distributes its own within its time",
-    "quorate's time is that of `quorate apply --yes`, with everything installed already: it includes its checks before (preflight) and of what is installed",
+    "the plain members' certificates were created beforehand; quorate's time includes creating and distributing them",
+    "quorate's time is that of `quorate apply --yes` with everything installed; it includes preflight and checking what is installed",
     "the plain tools add voters, as their guides do: while the second one starts, one more failure stops the cluster; quorate adds learners",
-    "held up: for the plain tools the longest time from a joiner's first rejected call to the accepted one; for quorate the time that membership changes held its one slot",
+    "held up: for the plain tools, the longest time from a joining node's first rejected call to the accepted one; for quorate, the time for which the membership lock was held",
 ];
 
 const UNIT: &str = "plain-etcd";
 const DATA: &str = "/var/lib/plain-etcd";
-/// Between tries of a rejected call: what kubeadm waits too.
+/// The pause between retries, the same as kubeadm's.
 const PAUSE: Duration = Duration::from_millis(500);
-/// A member's start; also of one that waits for its cluster to have a quorum again.
+/// The limit for a member to start, including a wait for quorum.
 const START: Duration = Duration::from_secs(90);
 const USABLE: Duration = Duration::from_secs(60);
 
@@ -28,7 +29,7 @@ pub struct PlainEtcd {
     nodes: Vec<Host>,
 }
 
-/// What it took to be added.
+/// The rejected calls and the wait before a member was added.
 struct Joined {
     rejected: u64,
     waited: Duration,
@@ -47,7 +48,7 @@ impl PlainEtcd {
         Ok(version.unwrap_or("unknown").to_owned())
     }
 
-    fn found(&self) -> Result<()> {
+    fn bootstrap(&self) -> Result<()> {
         let first = &self.nodes[0];
         self.start(first, &format!("{first}={}", peer_url(first)), "new")
     }
@@ -71,7 +72,6 @@ impl PlainEtcd {
         let mut rejected = 0;
         loop {
             let added = self.etcdctl(host, &["member", "add", host.name(), &url])?;
-            // A call that ran out of time may have been carried out all the same.
             let waited = match rejected {
                 0 => Duration::ZERO,
                 _ => begun.elapsed(),
@@ -80,16 +80,16 @@ impl PlainEtcd {
                 return Ok(Joined { rejected, waited });
             };
             rejected += 1;
-            // A call that ran out of time may have been carried out all the same.
+            // A call that timed out may still have taken effect.
             if self.members()?.contains(&peer_url(host)) {
                 return Ok(Joined { rejected, waited });
             }
-            ensure!(waited < START, "{host} is not added: {refusal}");
+            ensure!(waited < START, "cannot add {host}: {refusal}");
             thread::sleep(PAUSE);
         }
     }
 
-    /// Peer URLs; the founder answers without a quorum too.
+    /// The peer URLs. The bootstrap node responds even without a quorum.
     fn members(&self) -> Result<Vec<String>> {
         let listed = self.etcdctl(&self.nodes[0], &["member", "list", "-w", "json"])?;
         let listed = listed.map_err(anyhow::Error::msg)?;
@@ -99,7 +99,7 @@ impl PlainEtcd {
         Ok(members.iter().filter_map(url).collect())
     }
 
-    /// Against the founder; what it said is the error.
+    /// Runs etcdctl against the bootstrap node. The inner error is its standard error.
     fn etcdctl(&self, from: &Host, arguments: &[&str]) -> Result<Result<String, String>> {
         let endpoint = format!("https://{}:2379", self.nodes[0].ip());
         let [ca, cert, key] = files();
@@ -113,7 +113,7 @@ impl PlainEtcd {
         })
     }
 
-    /// Returns once etcd says that it is ready.
+    /// Returns once etcd reports that it is ready.
     fn start(&self, host: &Host, initial: &str, state: &str) -> Result<()> {
         let [ca, cert, key] = files();
         let client = format!("https://{}:2379", host.ip());
@@ -183,7 +183,7 @@ impl PlainEtcd {
 impl Plain for PlainEtcd {
     fn serial(&self) -> Result<Figure> {
         let begun = Instant::now();
-        self.found()?;
+        self.bootstrap()?;
         let joined: Vec<Joined> = self.nodes[1..]
             .iter()
             .map(|host| self.join(host))
@@ -193,12 +193,12 @@ impl Plain for PlainEtcd {
 
     fn at_once(&self) -> Result<Figure> {
         let begun = Instant::now();
-        self.found()?;
+        self.bootstrap()?;
         let joined = on_each(&self.nodes[1..], |host| self.join(host))?;
         self.figure(begun, &joined, true)
     }
 
-    /// Of whichever cluster is there: the product's has other certificates.
+    /// Checks whichever cluster is running. quorate's uses other certificates.
     fn usable(&self) -> Result<bool> {
         if let Ok(voters) = crate::product::etcd::voters(&self.nodes[0]) {
             return Ok(voters.len() == self.nodes.len());
@@ -216,7 +216,7 @@ impl Plain for PlainEtcd {
 
     fn wipe(&self, host: &Host) -> Result<()> {
         for unit in [UNIT, "etcd"] {
-            // Not there is as good as stopped.
+            // Ignore the error if the unit does not exist.
             host.run(["systemctl", "stop", unit])?;
         }
         host.ok([

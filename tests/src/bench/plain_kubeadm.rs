@@ -1,5 +1,5 @@
-//! Plain kubeadm as its guide for high availability has it: `init --upload-certs`, then `join --control-plane`, with configuration
-//! files that hold what a lab host needs differently.
+//! Forms a cluster as kubeadm's high availability guide does: `init --upload-certs`, then `join --control-plane`. The
+//! configuration files add the settings that lab hosts need.
 
 use super::bed::{Bed, Plain};
 use super::rejections::{self, Rejections};
@@ -12,17 +12,17 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub const NOT_COMPARABLE: &[&str] = &[
-    "quorate's time is that of `quorate apply --yes`, with everything installed already: it includes its checks before (preflight) and of what is installed",
-    "quorate's time ends when every node is Ready and the add-ons are applied; that of plain kubeadm when the last join ends, with the same add-ons applied right after init: compare `usable`, which is the same moment for all",
-    "plain kubeadm makes RSA keys, its default; quorate ECDSA ones",
-    "held up: for plain kubeadm the longest time from a joiner's first rejected call to its last; for quorate the time that membership changes held its one slot",
+    "quorate's time is that of `quorate apply --yes` with everything installed; it includes preflight and checking what is installed",
+    "quorate's time ends when every node is Ready and the add-ons are applied; plain kubeadm's ends with the last join, and its add-ons are applied right after init. Compare `usable`, which is the same moment for all",
+    "plain kubeadm generates RSA keys, its default; quorate generates ECDSA keys",
+    "held up: for plain kubeadm, the longest time from a joining node's first rejected call to its last; for quorate, the time for which the membership lock was held",
 ];
 
 const INIT: Duration = Duration::from_secs(300);
 const JOIN: Duration = Duration::from_secs(360);
 const USABLE: Duration = Duration::from_secs(180);
 const CONFIG: &str = "/root/plain-kubeadm.yaml";
-/// Of a cluster that lives for a minute, in a network that nobody reaches.
+/// Fixed secrets are fine for a short-lived cluster on an isolated network.
 const TOKEN: &str = "abcdef.0123456789abcdef";
 const CERTIFICATE_KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -41,7 +41,7 @@ impl PlainKubeadm {
         })
     }
 
-    /// Returns the hash of the cluster's authority, as printed for the joins.
+    /// Returns the CA hash that kubeadm prints for joins.
     fn init(&self) -> Result<String> {
         let first = &self.nodes[0];
         first.write("/root/cni.yaml", &self.addons, 0o644)?;
@@ -151,9 +151,9 @@ impl Plain for PlainKubeadm {
         Ok(nodes.len() == self.nodes.len() && nodes.iter().all(|node| node.1))
     }
 
-    /// As the guide for removing a cluster has it: what kubeadm leaves is removed by hand.
+    /// Follows kubeadm's reset guide, including the manual cleanup.
     fn wipe(&self, host: &Host) -> Result<()> {
-        // Without a kubeconfig it asks no cluster, which would be in the middle of being removed.
+        // Without a kubeconfig, kubeadm does not contact the cluster, which is being removed too.
         host.ok([
             "kubeadm",
             "reset",

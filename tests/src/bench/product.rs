@@ -1,4 +1,4 @@
-//! quorate's way: `quorate apply --yes`, and what it says while it runs.
+//! Forms a cluster with `quorate apply --yes`, and times its progress events.
 
 use super::bed::{Bed, Plain};
 use super::report::Figure;
@@ -10,7 +10,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 const USABLE: Duration = Duration::from_secs(120);
-/// The phases of a node in which nothing of the cluster is made yet.
+/// The phases in which a node has not yet created anything of the cluster.
 const BEFORE: [&str; 3] = ["waiting", "preflight", "install"];
 
 pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
@@ -30,7 +30,7 @@ pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
     let begun = Instant::now();
     let mut child = command.spawn().context("cannot run quorate")?;
     let stdout = child.stdout.take().context("no standard output")?;
-    // Read as it comes: when a line was said is what is measured.
+    // Read the output as it arrives, because the time of each line is measured.
     let mut checks_done = None;
     for line in BufReader::new(stdout).lines() {
         let event: Value = serde_json::from_str(&line?).unwrap_or_default();
@@ -68,7 +68,7 @@ pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
     })
 }
 
-/// A node makes a part of the cluster.
+/// Whether any node is past preflight and installation.
 fn beyond_checks(event: &Value) -> bool {
     event["nodes"].as_array().is_some_and(|nodes| {
         nodes
@@ -84,7 +84,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_first_node_that_makes_something_ends_the_checks() {
+    fn the_checks_end_when_the_first_node_is_past_install() {
         let event = |phases: [&str; 2]| json!({"nodes": phases.map(|phase| json!({"node": "n", "phase": phase}))});
         assert!(!beyond_checks(&Value::Null));
         assert!(!beyond_checks(&event(["waiting", "preflight"])));

@@ -1,16 +1,16 @@
-//! How often, and for how long, etcd turned a plain `kubeadm join` away, from what that printed.
+//! Counts, from the output of a plain `kubeadm join`, how often and for how long etcd rejected it.
 
 use serde_json::Value;
 use std::time::Duration;
 
-/// How etcd refuses a membership change for now.
+/// etcd's temporary errors for a membership change.
 const REFUSALS: [&str; 4] = [
     "too many learner members",
     "unhealthy cluster",
     "not enough started members",
     "can only promote a learner member which is in sync",
 ];
-/// kubeadm tries again after it: the last rejected call held the joiner up for that long too.
+/// kubeadm's retry interval, which also follows the last rejected call.
 const RETRY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,8 +19,8 @@ pub struct Rejections {
     pub held_up: Duration,
 }
 
-/// etcd's client writes one JSON line a rejected call, with its time. kubeadm itself repeats some of them in words of its own, which
-/// are counted only if there are no such lines.
+/// etcd's client logs one timestamped JSON line per rejected call. kubeadm repeats some of them in its own lines, which
+/// are counted only if there are no JSON lines.
 pub fn read(printed: &str) -> Rejections {
     let refused = |line: &&str| REFUSALS.iter().any(|refusal| line.contains(refusal));
     let lines: Vec<&str> = printed.lines().filter(refused).collect();
@@ -39,7 +39,7 @@ pub fn read(printed: &str) -> Rejections {
     }
 }
 
-/// Seconds within the hour are enough: a join takes minutes.
+/// The seconds since midnight. The date is ignored, because a join takes minutes.
 fn time_of(line: &str) -> Option<f64> {
     let line: Value = serde_json::from_str(line).ok()?;
     let (_, time) = line["ts"].as_str()?.split_once('T')?;
@@ -63,7 +63,7 @@ I1120 23:51:54.602 1 etcd.go:340] Failed to add etcd member: etcdserver: too man
 "#;
 
     #[test]
-    fn each_rejected_call_once() {
+    fn each_rejected_call_is_counted_once() {
         let expected = Rejections {
             calls: 2,
             held_up: Duration::from_millis(6500),
@@ -76,7 +76,7 @@ I1120 23:51:54.602 1 etcd.go:340] Failed to add etcd member: etcdserver: too man
     }
 
     #[test]
-    fn without_etcds_own_lines_kubeadms_count() {
+    fn kubeadms_lines_count_if_etcd_logged_none() {
         let line = "I1120 1 etcd.go] Failed: etcdserver: unhealthy cluster\n";
         assert_eq!(read(&line.repeat(3)).calls, 3);
     }

@@ -1,4 +1,4 @@
-//! What was measured: a table for people, JSON for scripts.
+//! The results, as a table and as JSON.
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ pub enum Way {
 impl Way {
     const ALL: [Way; 3] = [Way::Serial, Way::AtOnce, Way::Quorate];
 
-    /// All three, another one first each time.
+    /// All three methods, starting with the one at `first`.
     pub fn beginning_with(first: usize) -> [Way; 3] {
         [0, 1, 2].map(|at| Way::ALL[(first + at) % 3])
     }
@@ -33,23 +33,23 @@ impl Way {
 impl fmt::Display for Way {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Way::Serial => "plain, one after the other",
-            Way::AtOnce => "plain, joins at once",
+            Way::Serial => "plain, sequential joins",
+            Way::AtOnce => "plain, parallel joins",
             Way::Quorate => "quorate",
         })
     }
 }
 
-/// One forming of a cluster.
+/// The measurements of forming one cluster.
 #[derive(Clone, Debug)]
 pub struct Figure {
     /// From the first command to the end of the last.
     pub wall: Duration,
-    /// From the first command until all members vote and all nodes are Ready, as looked at after the last command.
+    /// From the first command until all members vote and all nodes are Ready. Checked only after the last command.
     pub usable: Duration,
-    /// Without the checks of what is installed; only quorate has those.
+    /// The time without preflight and installation checks, which only quorate has.
     pub forming: Option<Duration>,
-    /// How long a joiner was held up by another's membership change.
+    /// How long a joining node was blocked by another's membership change.
     pub held_up: Option<Duration>,
     pub rejected: u64,
 }
@@ -98,12 +98,12 @@ impl Report {
             .map(|(_, figure)| figure)
     }
 
-    /// The fastest round: other work on the machine only ever adds.
+    /// The fastest round, because other work on the machine only adds time.
     fn best(&self, way: Way) -> Option<&Figure> {
         self.of(way).min_by_key(|figure| figure.wall)
     }
 
-    /// To the plain tools at once.
+    /// Relative to the plain tools with parallel joins.
     fn ratio(&self, way: Way, part: impl Fn(&Figure) -> Duration) -> Option<f64> {
         let yardstick = part(self.best(Way::AtOnce)?).as_secs_f64();
         Some(part(self.best(way)?).as_secs_f64() / yardstick)
@@ -190,7 +190,7 @@ impl fmt::Display for Report {
         if let Some(forming) = self.best(Way::Quorate).and_then(|best| best.forming) {
             writeln!(
                 f,
-                "\nquorate without its checks before and of what is installed: {:.1} s",
+                "\nquorate without preflight and installation checks: {:.1} s",
                 forming.as_secs_f64()
             )?;
         }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_round_counts_and_is_compared_with_at_once() {
+    fn the_best_round_is_compared_with_parallel_joins() {
         let mut report = Report::new("etcd", "3.4", &["nothing"]);
         for (way, wall) in [
             (Way::AtOnce, 40),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_begins_once_in_three_rounds() {
+    fn every_method_is_first_once_in_three_rounds() {
         let first = [0, 1, 2].map(|round| Way::beginning_with(round)[0]);
         assert_eq!(first, Way::ALL);
     }

@@ -1,6 +1,4 @@
-//! `tests/run bench soak`: an hour of everything that comes and goes, to see that memory and open files do not grow with it.
-//!
-//! - [`life`]: what happens all the time; [`trend`]: whether a row of samples grows.
+//! `tests/run bench soak`: checks that a coordinator's memory and open files do not grow during an hour of churn.
 
 mod life;
 mod trend;
@@ -13,9 +11,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use trend::Trend;
 
-/// The first part of the time fills what is kept up to a number: ended operations, the allocator's own store.
+/// The ignored first part of the run, in which bounded stores fill up, such as finished operations and the allocator's
+/// caches.
 const WARM_UP: f64 = 0.3;
-/// From the first third of the rest to the last one. Samples of a coordinator that does not grow stay within it.
+/// The allowed growth from the first to the last third of the remaining samples. It covers the noise of a coordinator
+/// that does not leak.
 const MEMORY_GROWTH: f64 = 0.03;
 const FILES_GROWTH: f64 = 0.01;
 const MIB: u64 = 1024 * 1024;
@@ -32,10 +32,10 @@ struct Sample {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    ensure!(options.minutes > 0, "--minutes: at least one");
+    ensure!(options.minutes > 0, "--minutes must be at least 1");
     ensure!(
         options.agents > cluster::CONTROL_PLANES,
-        "--agents: more than the {} control planes",
+        "--agents must exceed the {} control planes",
         cluster::CONTROL_PLANES
     );
     let out = options.out.clone();
@@ -62,7 +62,7 @@ fn judge(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
     let warm: Vec<&Sample> = warm.collect();
     let of = |part: fn(&Usage) -> f64| {
         let row: Vec<f64> = warm.iter().map(|it| part(&it.usage)).collect();
-        Trend::of(&row).context("too few samples: give it more minutes")
+        Trend::of(&row).context("too few samples; increase --minutes")
     };
     let memory = of(|it| it.resident as f64 / MIB as f64)?;
     let files = of(|it| it.files as f64)?;
@@ -87,7 +87,7 @@ fn judge(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
         let most_percent = most * 100.0;
         ensure!(
             trend.growth() <= most,
-            "{what} grew: {trend}, and {most_percent:.0} % are allowed"
+            "{what} grew: {trend}; the limit is {most_percent:.0} %"
         );
     }
     Ok(())

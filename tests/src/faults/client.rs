@@ -1,4 +1,5 @@
-//! etcd through whichever member answers, over a connection that stays: a program for each call would cost more than the cluster does.
+//! An etcd client that uses whichever member responds. It keeps its connection, because a process per call would cost
+//! more CPU than the cluster.
 
 use crate::lab::{Host, Lab};
 use crate::product::etcd::Member;
@@ -8,11 +9,11 @@ use quorate_agent::paths::Paths;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-/// Then another member is asked, so that a fault does not blind whoever watches it.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// After this timeout the next member is tried, so that a fault does not blind the observer.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Client {
-    /// The first is asked.
+    /// The first host is tried first.
     hosts: Vec<Host>,
     connection: Option<EtcdClient>,
     runtime: Runtime,
@@ -20,7 +21,7 @@ pub struct Client {
 
 impl Client {
     pub fn new(lab: &Lab, hosts: Vec<Host>) -> Result<Self> {
-        // Its thread is on the lab's network, and makes the connections.
+        // The runtime's thread is in the lab's network namespace, and opens the connections.
         let runtime = lab.beside_hosts(|| {
             Builder::new_multi_thread()
                 .worker_threads(1)
@@ -40,7 +41,7 @@ impl Client {
             .is_some()
     }
 
-    /// As a majority has them.
+    /// The member list, from a linearizable read.
     pub fn members(&mut self) -> Option<Vec<Member>> {
         let listed = self.call(async |etcd| {
             etcd.linearizable_read().await?;
@@ -55,7 +56,7 @@ impl Client {
         Some(members.collect())
     }
 
-    /// Its node's name.
+    /// The leader's node name.
     pub fn leader(&mut self) -> Option<String> {
         let members = self.members()?;
         let leader = self.call(async |etcd| etcd.status().await)?.leader;
@@ -78,12 +79,12 @@ impl Client {
         None
     }
 
-    /// None before it has certificates.
+    /// None until the host has certificates.
     fn connect(&self) -> Option<EtcdClient> {
         let host = self.hosts.first()?;
         let access = EtcdAccess::locate(&Paths::under(host.disk())).ok()??;
         let access = access.at(&format!("https://{}:{CLIENT_PORT}", host.ip()))?;
         let _inside = self.runtime.enter();
-        Some(EtcdClient::new(&access, PATIENCE))
+        Some(EtcdClient::new(&access, TIMEOUT))
     }
 }

@@ -1,4 +1,4 @@
-//! A clock that is hours or years off, of one host: the time of day as its services see it, but for what is written in Go.
+//! Shifts one host's time of day by hours or years, for all its services except Go programs.
 
 use super::strike::AWAY;
 use crate::lab::Host;
@@ -9,11 +9,12 @@ use std::thread::sleep;
 
 const SOURCE: &str = include_str!("clock.c");
 const LIBRARY: &str = "/usr/local/lib/lab-clock.so";
-/// Seconds, as a number of eight bytes: changed in place, it is seen at once.
+/// The shift in seconds, as an eight-byte integer. It is mapped into memory, so a write in place takes effect
+/// immediately.
 const SHIFT: &str = "/etc/lab-clock";
 
 const HOUR: i64 = 3600;
-/// Beyond every certificate of a year.
+/// Longer than the validity of a one-year certificate.
 const YEAR: i64 = 400 * 24 * HOUR;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,26 +47,30 @@ impl fmt::Display for Shift {
     }
 }
 
-/// A right clock that can be set wrong. Whatever is started from now on has it, and this service, which is restarted.
+/// Preloads the clock library, with no shift, into `unit` (which is restarted) and all services started later.
 pub fn install(host: &Host, unit: &str) -> Result<()> {
-    if !has_it(host, unit)? {
+    if !is_preloaded(host, unit)? {
         host.write(SHIFT, 0_i64.to_le_bytes(), 0o644)?;
         host.write(LIBRARY, preload::compile(SOURCE)?, 0o755)?;
         let preload = format!("LD_PRELOAD={LIBRARY}");
         host.ok(["systemctl", "set-environment", &preload])?;
         host.ok(["systemctl", "restart", unit])?;
     }
-    ensure!(has_it(host, unit)?, "{host}: {unit} runs without {LIBRARY}");
+    ensure!(
+        is_preloaded(host, unit)?,
+        "{host}: {unit} runs without {LIBRARY}"
+    );
     Ok(())
 }
 
-fn has_it(host: &Host, unit: &str) -> Result<bool> {
+fn is_preloaded(host: &Host, unit: &str) -> Result<bool> {
     let pid = host.ok(["systemctl", "show", "--property=MainPID", "--value", unit])?;
     let maps = host.run(["cat", &format!("/proc/{}/maps", pid.trim())])?;
     Ok(maps.stdout.contains(LIBRARY))
 }
 
-/// Wrong for a while, as until somebody or NTP sets it right: a coordinator whose clock is behind refuses certificates that are newer.
+/// Shifts the clock temporarily, as if NTP then corrected it. While its clock is behind, a coordinator rejects newer
+/// certificates.
 pub fn wrong(host: &Host, shift: Shift) -> Result<()> {
     set(host, shift.seconds())?;
     sleep(AWAY);

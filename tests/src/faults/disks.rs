@@ -1,4 +1,4 @@
-//! Disks that are full, and a store that is not as it was written.
+//! Full disks and a damaged store.
 
 use super::strike::{AWAY, After};
 use crate::lab::Host;
@@ -6,9 +6,10 @@ use anyhow::{Result, ensure};
 use std::time::Duration;
 
 const STATE: &str = "/var/lib/quorate";
-/// Copying a state, the pause, and an order that is under way at each end of it.
+/// Covers copying the state, the outage, and an order in flight at each end.
 const SCRIPT: Duration = Duration::from_secs(240);
-/// Orders go on in units of their own while their agent is stopped, and write into its state. Only the agent starts more.
+/// Waits for running orders, which have their own units and keep writing state while the agent is stopped. Only the
+/// agent starts new ones.
 const SETTLED: &str = "while systemctl list-units --no-legend --state=activating,active,deactivating 'quorate-order-*' \
     | grep -q .; do sleep 0.2; done";
 
@@ -20,7 +21,7 @@ pub fn full_of_agent(host: &Host) -> Result<()> {
     full(host, "quorate-agent", "/var/lib/quorate-agent")
 }
 
-/// Its state moves to a disk that is not much larger, which is then full to the last byte for a while.
+/// Moves the service's state to a small tmpfs, and keeps that full for a while.
 fn full(host: &Host, unit: &str, state: &str) -> Result<()> {
     let script = format!(
         "set -e; systemctl stop {unit}; {SETTLED}; size=$(($(du -sm {state} | cut -f1) + 24)); mkdir -p /small; \
@@ -33,7 +34,8 @@ fn full(host: &Host, unit: &str, state: &str) -> Result<()> {
     script_within(host, &script)
 }
 
-/// Some bytes of each page: most of the database is what was overwritten since, and never read. Its second copy is whole.
+/// Corrupts a few bytes of every page, because most of the database is stale and never read. The second copy stays
+/// intact.
 pub fn damage_store(host: &Host) -> Result<After> {
     damage(
         host,
@@ -45,7 +47,7 @@ pub fn cut_store_short(host: &Host) -> Result<After> {
     damage(host, "truncate --size=4096 $db")
 }
 
-/// Nobody puts anything back.
+/// The coordinator must recover without intervention.
 fn damage(host: &Host, how: &str) -> Result<After> {
     let script = format!(
         "set -e; systemctl kill -s KILL quorate-coordinator; systemctl stop quorate-coordinator; rm -rf {STATE}/store/db.damaged-*; \
@@ -55,7 +57,7 @@ fn damage(host: &Host, how: &str) -> Result<After> {
     let there = host.ok(["ls", &format!("{STATE}/store")])?;
     ensure!(
         there.contains("db.damaged-"),
-        "the damage was not noticed: {there}"
+        "the damage was not detected: {there}"
     );
     Ok(After::new(|_| {
         Ok("restored from the second copy".to_owned())

@@ -1,4 +1,4 @@
-//! What differs between a cluster of etcd alone and one of real Kubernetes.
+//! The differences between testing an etcd cluster and a Kubernetes cluster.
 
 use super::operation::{CLUSTER, MEMBERS};
 use crate::lab::{Host, Lab};
@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use std::num::NonZeroUsize;
 
 const PACKAGES: [&str; 3] = ["etcd-server", "etcd-client", "haproxy"];
-/// Labs of etcd wait most of the time.
+/// etcd labs are idle most of the time.
 const ETCD_LABS: NonZeroUsize = NonZeroUsize::new(4).unwrap();
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -25,7 +25,7 @@ impl Distribution {
         }
     }
 
-    /// How many two cores carry side by side.
+    /// How many labs two cores can run in parallel.
     pub fn labs(self) -> NonZeroUsize {
         match self {
             Distribution::Etcd => ETCD_LABS,
@@ -40,12 +40,13 @@ impl Distribution {
         }
     }
 
-    /// Whether a disk that was saved holds all that a cluster leaves behind: containerd's and kubelet's folders are not on it.
+    /// Whether restoring a saved disk removes a cluster completely. containerd's and the kubelet's directories are not
+    /// on that disk.
     pub(super) fn rewinds(self) -> bool {
         self == Distribution::Etcd
     }
 
-    /// Enrolled hosts, and a coordinator that has what they are to install.
+    /// Enrolled hosts, and a coordinator with the artifacts that they need.
     pub(super) fn fleet(self, lab: Lab, nodes: &[&str]) -> Result<Fleet> {
         match self {
             Distribution::Etcd => {
@@ -82,7 +83,7 @@ impl Distribution {
         }
     }
 
-    /// Above etcd: Kubernetes has a Node for each of them and for nobody else, and all are Ready, take pods and have their labels.
+    /// With Kubernetes, checks that exactly these nodes exist and that all are Ready, schedulable and labelled.
     pub(super) fn consists_of(self, fleet: &Fleet, members: &[&str]) -> Result<()> {
         if self == Distribution::Etcd {
             return Ok(());

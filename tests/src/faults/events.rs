@@ -1,4 +1,4 @@
-//! How an operation goes on, and how it ends.
+//! Waits for an operation's orders and for its result.
 
 use super::journals::Journals;
 use super::operation::CLUSTER;
@@ -9,12 +9,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const ANSWER: Duration = Duration::from_secs(90);
-/// An installation, and members that are waited for.
+/// Covers an installation and waiting for members.
 const ORDER: Duration = Duration::from_secs(120);
-/// The shortest orders take about as long.
-const LOOK: Duration = Duration::from_millis(10);
+/// About the duration of the shortest orders.
+const POLL: Duration = Duration::from_millis(10);
 
-/// Returns who has got that order.
+/// Waits for the `number`-th order of this kind, and returns the host that received it.
 pub fn ordered(mut journals: Journals, kind: &str, number: usize) -> Result<Host> {
     let (begun, mut all) = (Instant::now(), Vec::new());
     while begun.elapsed() < ORDER {
@@ -22,22 +22,22 @@ pub fn ordered(mut journals: Journals, kind: &str, number: usize) -> Result<Host
         if let Some((host, _)) = all.iter().filter(|it| it.1 == kind).nth(number - 1) {
             return Ok(host.clone());
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL);
     }
     let kinds: Vec<&str> = all.iter().map(|it| it.1).collect();
     bail!("no {kind} {number} among {kinds:?}")
 }
 
-/// Nobody lends a hand: it is only looked at.
+/// Waits, without intervening, until the operation succeeds.
 pub fn ended_well(fleet: &Fleet, id: &str, bound: Duration) -> Result<()> {
-    let ended = eventually(bound, "the operation's good end", || {
+    let ended = eventually(bound, "the operation to succeed", || {
         let watch = ["operation", "watch", id, "--progress", "plain"];
         let output = fleet.quorate_output(&watch, bound)?;
         let said = format!("{}{}", output.stdout, output.stderr);
         if output.success() {
             return Ok(Some(Ok(())));
         }
-        // Not one that could not be watched for a moment.
+        // Retry if only the watch failed.
         ensure!(state(fleet, id)? == "failed", "{said}");
         Ok(Some(Err(anyhow!("the operation failed: {said}"))))
     });
@@ -48,11 +48,14 @@ fn state(fleet: &Fleet, id: &str) -> Result<String> {
     let operations = fleet.json(&["operation", "list"])?;
     let all = operations["operations"].as_array();
     let all = all.context("no list of operations")?;
-    let one = all.iter().find(|it| it["id"] == id).context("not in it")?;
+    let one = all
+        .iter()
+        .find(|it| it["id"] == id)
+        .context("the operation is not listed")?;
     Ok(one["state"].as_str().unwrap_or_default().to_owned())
 }
 
-/// For a fault that was not survived.
+/// Diagnostics for a failed case.
 pub fn records(fleet: &Fleet) -> String {
     let mut text = String::new();
     for words in [&["operation", "list"][..], &["status", CLUSTER], &["nodes"]] {

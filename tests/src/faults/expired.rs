@@ -1,4 +1,4 @@
-//! An agent that was away for too long: its certificate has expired, and its owner goes the way back that it names.
+//! An agent whose certificate has expired. Its owner follows the fix that the agent suggests.
 
 use super::relay::authority;
 use super::scene::Scene;
@@ -11,42 +11,46 @@ use quorate_pki::{Identity, Leaf, Role, Usage};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, SystemTime};
 
-/// The shortest that there is: over before the agent has started.
-const LIFE: Duration = Duration::from_secs(1);
-const TOLD: Duration = Duration::from_secs(60);
-const WAY_BACK: &str = "quorate-agent enroll --force";
+/// The shortest possible validity, which ends before the agent has started.
+const VALIDITY: Duration = Duration::from_secs(1);
+const REPORTED: Duration = Duration::from_secs(60);
+const SUGGESTED_FIX: &str = "quorate-agent enroll --force";
 
 pub fn strike(scene: &Scene, host: &Host) -> Result<After> {
     host.ok(["systemctl", "stop", AGENT])?;
     expire(scene, host)?;
-    eventually(TOLD, "the certificate to have expired", || {
+    eventually(REPORTED, "the certificate to have expired", || {
         let status = status(host)?;
         Ok(status.contains("EXPIRED").then_some(()))
     })?;
     host.ok(["systemctl", "start", AGENT])?;
-    eventually(TOLD, &format!("{host} to name the way back"), || {
-        let status = status(host)?;
-        ensure!(status.contains(WAY_BACK), "{status}");
-        Ok(Some(()))
-    })?;
+    eventually(
+        REPORTED,
+        &format!("{host} to suggest enrolling again"),
+        || {
+            let status = status(host)?;
+            ensure!(status.contains(SUGGESTED_FIX), "{status}");
+            Ok(Some(()))
+        },
+    )?;
     scene.fleet.enroll_again(host)?;
     Ok(After::new(
         |_| Ok("refused, then enrolled again".to_owned()),
     ))
 }
 
-/// It says so too if it is not connected.
+/// The output of `quorate-agent status`, which fails if the agent is disconnected.
 fn status(host: &Host) -> Result<String> {
     let output = host.run(["quorate-agent", "status"])?;
     Ok(output.stdout + &output.stderr)
 }
 
-/// The same identity with the same key, and a certificate that ends at once.
+/// Replaces the agent's certificate by one for the same identity that expires immediately.
 fn expire(scene: &Scene, host: &Host) -> Result<()> {
     let paths = Paths::under(host.disk());
-    let told = |problem: Problem| anyhow!("{host}: {problem}");
-    let identity = AgentIdentity::load(&paths).map_err(told)?;
-    let identity = identity.context("a node without identity")?;
+    let to_error = |problem: Problem| anyhow!("{host}: {problem}");
+    let identity = AgentIdentity::load(&paths).map_err(to_error)?;
+    let identity = identity.context("the node has no identity")?;
     let authority = authority(&scene.fleet)?;
     let leaf = Leaf {
         common_name: identity.node_name.clone(),
@@ -54,7 +58,7 @@ fn expire(scene: &Scene, host: &Host) -> Result<()> {
         names: Vec::new(),
         uri: Some(Identity::new(Role::Agent, &identity.node_id)?.to_uri()),
         usage: Usage::Client,
-        validity: LIFE,
+        validity: VALIDITY,
     };
     let issued = authority.issue(&leaf, SystemTime::now())?;
     let granted = Granted {
@@ -68,5 +72,5 @@ fn expire(scene: &Scene, host: &Host) -> Result<()> {
         issued.key_pem,
         granted,
     );
-    expired.and_then(|it| it.save(&paths)).map_err(told)
+    expired.and_then(|it| it.save(&paths)).map_err(to_error)
 }

@@ -1,4 +1,4 @@
-//! Orders as they arrive, read from the agents' disks: the product knows nothing of it.
+//! Detects new orders by reading the agents' journals from their disks, without involving quorate.
 
 use crate::lab::Host;
 use quorate_agent::journal;
@@ -26,7 +26,7 @@ impl Journals {
         journals
     }
 
-    /// Who has got which kind of order since the last look.
+    /// The host and kind of each order that arrived since the last call.
     pub fn news(&mut self) -> Vec<(Host, &'static str)> {
         self.0.iter_mut().flat_map(Journal::news).collect()
     }

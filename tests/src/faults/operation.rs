@@ -1,11 +1,11 @@
-//! What is struck, and between which machines.
+//! The operations that faults are injected into, and the machines that they involve.
 
 use super::distribution::Distribution;
 use super::place::Moment::{self, Order};
 
 pub const CLUSTER: &str = "prod";
 pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
-/// The one that joins and is replaced, and the one that takes its place.
+/// The node that joins and is later replaced, and its replacement.
 pub const JOINER: &str = "n4";
 pub const SUCCESSOR: &str = "n5";
 
@@ -26,7 +26,7 @@ impl Operation {
         Operation::Replace,
         Operation::Remove,
     ];
-    /// Each begins where the one before has ended, and the first where the last has, or where a cluster was formed.
+    /// A cycle: each operation starts from the state that the previous one leaves. The first can also follow `Form`.
     pub const ROUND: [Operation; 4] = [
         Operation::Join,
         Operation::Rotate,
@@ -44,7 +44,7 @@ impl Operation {
         }
     }
 
-    /// Its orders that change a machine or the cluster; first the one at which most is at stake.
+    /// The orders that change a machine or the cluster, with the riskiest first.
     pub fn steps(self, distribution: Distribution) -> Vec<Moment> {
         match distribution {
             Distribution::Etcd => self.common_steps().to_vec(),
@@ -69,7 +69,7 @@ impl Operation {
 
     fn common_steps(self) -> &'static [Moment] {
         match self {
-            // The third member comes as any does that joins.
+            // The third member joins in the same way as in `Join`.
             Operation::Form => &[
                 Order("start-member", 1),
                 Order("promote-member", 1),
@@ -88,7 +88,7 @@ impl Operation {
                 Order("finish-member", 1),
                 Order("configure-load-balancer", 1),
             ],
-            // Four members accept the new name, then they drop the old one.
+            // Four members add the new SAN, and later drop the old one.
             Operation::Rotate => &[
                 Order("set-serving-names", 2),
                 Order("probe-endpoint", 1),
@@ -113,7 +113,7 @@ impl Operation {
         }
     }
 
-    /// Whose machine it is about, where no order says so.
+    /// The target node for faults that are not tied to an order.
     pub fn subject(self) -> &'static str {
         match self {
             Operation::Form | Operation::Rotate => MEMBERS[1],
@@ -122,7 +122,7 @@ impl Operation {
         }
     }
 
-    /// Whether there is an extra member before it, and which.
+    /// The fourth member that exists before the operation, if any.
     pub fn extra_before(self) -> Option<&'static str> {
         match self {
             Operation::Form | Operation::Join => None,
@@ -143,7 +143,7 @@ impl Operation {
         MEMBERS.into_iter().chain(self.extra_after()).collect()
     }
 
-    /// The machine that has left, to be enrolled again as its owner would.
+    /// The node that the operation removes, which must be enrolled again afterwards.
     pub fn leaves(self) -> Option<&'static str> {
         match self {
             Operation::Form | Operation::Join | Operation::Rotate => None,

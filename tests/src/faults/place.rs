@@ -1,4 +1,4 @@
-//! The rows of the matrix: which fault strikes which operation, and when.
+//! The cases of the fault matrix: which fault hits which operation, and when.
 
 use super::distribution::Distribution;
 use super::operation::Operation;
@@ -15,9 +15,9 @@ pub struct Place {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// An agent has written down an order of this kind, the operation's first or a later one. Its node is the fault's subject.
+    /// When an agent has journaled the operation's n-th order of this kind. That node is the fault's target.
     Order(&'static str, usize),
-    /// This write of a daemon's, counted from 1, and again and again after it.
+    /// At a daemon's n-th write, counted from 1, and repeatedly after that.
     Write(usize),
     Throughout,
 }
@@ -31,13 +31,14 @@ impl Place {
         }
     }
 
-    /// Whether its name contains these words, or one of several that `|` parts.
+    /// Whether the case's name contains `words`, or one of its alternatives separated by `|`.
     pub fn is_named(&self, words: &str) -> bool {
         let name = self.to_string();
         words.split('|').any(|it| name.contains(it))
     }
 
-    /// Each fault in each operation once before any of them twice: a run that is cut short has seen something of all.
+    /// All cases. Every fault and operation appears once before any appears twice, so that a shortened run still covers
+    /// all.
     pub fn all(distribution: Distribution) -> Vec<Place> {
         let mut all = Vec::new();
         for strike in Strike::ALL {
@@ -88,9 +89,9 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// A table that is gone on with knows its rows by them.
+    /// `--resume` identifies rows by their names.
     #[test]
-    fn no_two_places_have_one_name() {
+    fn case_names_are_unique() {
         let all = Place::all(Distribution::Kubeadm);
         let names: BTreeSet<String> = all.iter().map(Place::to_string).collect();
         assert_eq!(names.len(), all.len());

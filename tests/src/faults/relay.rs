@@ -1,5 +1,6 @@
-//! Between agents and coordinator, with certificates of both: on the wire every order comes three times, some come after later ones, and
-//! long finished ones come again; results are lost, or come twice. What an agent says of an order has to be the same each time.
+//! A proxy between the agents and the coordinator that holds certificates for both sides. It delivers every order three
+//! times, reorders some and replays old ones, and drops or duplicates results. An agent must always return the same
+//! result for an order.
 
 mod desk;
 
@@ -29,11 +30,11 @@ use tonic::transport::Server;
 
 const CA: &str = "/var/lib/quorate/ca/ca";
 const COORDINATORS: u16 = 7443;
-/// One for each node from here on, so that each goes on under its own name.
+/// Each node gets its own port, starting here, so that the relay can forward with that node's identity.
 const FIRST_PORT: u16 = 7500;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const BUFFER: usize = 64 * 1024;
-/// Connections that wait to be served.
+/// The accept queue's length.
 const READY: usize = 16;
 
 /// Runs until it is dropped.
@@ -43,7 +44,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// All nodes are led to it.
+    /// Starts the relay and redirects all nodes to it.
     pub fn between(scene: &Scene) -> Result<Self> {
         let fleet = &scene.fleet;
         let config = server_config(fleet)?;
@@ -53,7 +54,7 @@ impl Relay {
         for (port, node) in (FIRST_PORT..).zip(&fleet.nodes) {
             let identity = AgentIdentity::load(&Paths::under(node.disk()));
             let identity = identity.map_err(|problem| anyhow::anyhow!("{node}: {problem}"))?;
-            let material = identity.context("a node without identity")?.material;
+            let material = identity.context("the node has no identity")?.material;
             let dialer = Dialer::new(Arc::new(Hot::new(material)));
             desks.push((port, Desk::new(dialer, upstream.clone(), Arc::clone(&post))));
         }
@@ -62,32 +63,32 @@ impl Relay {
             post,
             _runtime: runtime,
         };
-        lead(fleet, |at| (Lab::GATEWAY.to_string(), FIRST_PORT + at))?;
+        redirect(fleet, |at| (Lab::GATEWAY.to_string(), FIRST_PORT + at))?;
         Ok(relay)
     }
 
     pub fn finish(self, scene: &Scene) -> Result<String> {
         let address = scene.fleet.coordinator.ip().to_string();
-        lead(&scene.fleet, |_| (address.clone(), COORDINATORS))?;
+        redirect(&scene.fleet, |_| (address.clone(), COORDINATORS))?;
         let counts = self.post.judge()?;
         ensure!(
             counts.orders > 0 && counts.late > 0 && counts.lost > 0,
             "nothing was mangled: {counts:?}"
         );
         Ok(format!(
-            "{} orders thrice, {} swapped, {} long after, {} results lost; all answered alike",
+            "{} orders tripled, {} swapped, {} replayed, {} results lost; all results were consistent",
             counts.orders, counts.swapped, counts.late, counts.lost
         ))
     }
 }
 
-/// The coordinator's own.
+/// The coordinator's CA.
 pub fn authority(fleet: &Fleet) -> Result<Authority> {
     let read = |end: &str| fleet.coordinator.read_text(&format!("{CA}.{end}"));
     Ok(Authority::load(&read("crt")?, &read("key")?)?)
 }
 
-/// What agents take for their coordinator.
+/// A TLS configuration that agents accept as their coordinator's.
 fn server_config(fleet: &Fleet) -> Result<Arc<ServerConfig>> {
     let authority = authority(fleet)?;
     let leaf = Leaf {
@@ -108,7 +109,7 @@ fn server_config(fleet: &Fleet) -> Result<Arc<ServerConfig>> {
     Ok(Arc::new(config))
 }
 
-/// In the network of the thread that calls it, as are all threads of the runtime.
+/// The runtime's threads inherit the calling thread's network namespace.
 fn open(desks: Vec<(u16, Desk)>, config: &Arc<ServerConfig>) -> Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -142,7 +143,7 @@ fn accept(
                 };
                 let (near, mut far) = duplex(BUFFER);
                 if ready.send(Ok(near)).await.is_ok() {
-                    // An error is the end of this connection, as a close is.
+                    // An error ends the connection just as a close does.
                     let _ = copy_bidirectional(&mut stream, &mut far).await;
                 }
             });
@@ -151,9 +152,9 @@ fn accept(
     ReceiverStream::new(connections)
 }
 
-/// Each node, by its place in the fleet, to an address; returns once all are there.
-fn lead(fleet: &Fleet, to: impl Fn(u16) -> (String, u16) + Sync) -> Result<()> {
-    let led = |(at, node): (u16, &Host)| {
+/// Redirects each node to the address for its index, and waits until all are connected.
+fn redirect(fleet: &Fleet, to: impl Fn(u16) -> (String, u16) + Sync) -> Result<()> {
+    let redirect_one = |(at, node): (u16, &Host)| {
         let (host, port) = to(at);
         let address = format!("{host}:{port}");
         node.ok(["quorate-agent", "coordinator", &address])
@@ -162,11 +163,12 @@ fn lead(fleet: &Fleet, to: impl Fn(u16) -> (String, u16) + Sync) -> Result<()> {
     thread::scope(|scope| {
         let tasks: Vec<_> = (0..)
             .zip(&fleet.nodes)
-            .map(|one| scope.spawn(move || led(one)))
+            .map(|one| scope.spawn(move || redirect_one(one)))
             .collect();
-        tasks
-            .into_iter()
-            .try_for_each(|task| task.join().unwrap_or_else(|_| bail!("leading panicked")))
+        tasks.into_iter().try_for_each(|task| {
+            task.join()
+                .unwrap_or_else(|_| bail!("redirecting a node panicked"))
+        })
     })?;
     fleet.wait_none_lost()
 }

@@ -1,4 +1,4 @@
-//! The hosts, and an operation gone through on them.
+//! The hosts of the fault matrix, and running one case on them.
 
 use super::client::Client;
 use super::distribution::Distribution;
@@ -17,37 +17,37 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// What a fault needs on a host.
+/// Packages that faults need on a host.
 const TOOLS: [&str; 1] = ["strace"];
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
 const ANSWER: Duration = Duration::from_secs(90);
-/// With a fault on the way that takes ten seconds, on a machine with two cores.
+/// The limit for an operation with a ten-second fault, on two cores.
 const CONVERGE: Duration = Duration::from_secs(120);
-/// With one that lasts as long as the operation.
-const CONVERGE_STRUCK: Duration = Duration::from_secs(180);
+/// The limit with a fault that lasts for the whole operation.
+const CONVERGE_LASTING: Duration = Duration::from_secs(180);
 
 pub struct Scene {
     pub fleet: Fleet,
     distribution: Distribution,
     tools: PathBuf,
     writer: Option<Writer>,
-    /// Which load balancer the endpoint is at.
+    /// The index of the load balancer that has the endpoint.
     at: usize,
-    /// The extra member that there is.
+    /// The current fourth member, if any.
     extra: Option<&'static str>,
     stage: Stage,
-    struck: usize,
+    injected: usize,
 }
 
 #[derive(PartialEq)]
 enum Stage {
-    /// Hosts as they were enrolled, which never had a cluster.
+    /// The hosts are enrolled and have never had a cluster.
     Fresh,
     Formed,
 }
 
 impl Scene {
-    /// `again`: it is to be made fresh again later.
+    /// With `again`, the disks are saved so that [`Self::make_fresh`] can restore them.
     pub fn new(lab: Lab, distribution: Distribution, again: bool) -> Result<Self> {
         let tools = lab.debs(&TOOLS)?;
         let names: Vec<&str> = (MEMBERS.into_iter().chain([JOINER, SUCCESSOR]))
@@ -61,7 +61,7 @@ impl Scene {
             at: 0,
             extra: None,
             stage: Stage::Fresh,
-            struck: 0,
+            injected: 0,
         };
         if again {
             scene.each_host(Host::shut_down)?;
@@ -71,7 +71,7 @@ impl Scene {
         Ok(scene)
     }
 
-    /// No cluster has been there.
+    /// Restores the hosts to their state before any cluster.
     pub fn make_fresh(&mut self) -> Result<()> {
         if self.stage == Stage::Fresh {
             return Ok(());
@@ -80,29 +80,29 @@ impl Scene {
         self.each_host(Host::power_cut)?;
         self.each_host(Host::rewind_disk)?;
         self.boot()?;
-        (self.at, self.extra, self.stage, self.struck) = (0, None, Stage::Fresh, 0);
+        (self.at, self.extra, self.stage, self.injected) = (0, None, Stage::Fresh, 0);
         Ok(())
     }
 
-    /// Whether no other operation has to come first.
+    /// Whether the operation can start without a preparatory one.
     pub fn is_ready_for(&self, operation: Operation) -> bool {
         let fresh = self.stage == Stage::Fresh;
         fresh == (operation == Operation::Form) && self.extra == operation.extra_before()
     }
 
-    /// A cluster is there that this operation can begin from, or none if it forms one.
+    /// Brings the hosts into the state that this operation starts from.
     pub fn make_ready_for(&mut self, operation: Operation) -> Result<()> {
         if operation == Operation::Form {
             return self.make_fresh();
         }
         if self.stage == Stage::Fresh {
-            self.go_through(Operation::Form)?;
+            self.run_without_fault(Operation::Form)?;
         }
         while self.extra != operation.extra_before() {
             let all = Operation::ROUND.into_iter();
             let next = all.filter(|it| it.extra_after() != it.extra_before());
             let next = next.into_iter().find(|it| it.extra_before() == self.extra);
-            self.go_through(next.context("no way there")?)?;
+            self.run_without_fault(next.context("no operation leads to the required state")?)?;
         }
         Ok(())
     }
@@ -129,16 +129,16 @@ impl Scene {
         })
     }
 
-    /// What the cluster has been through.
+    /// Describes the cluster's state for the table.
     pub fn history(&self) -> String {
         let members = MEMBERS.len() + usize::from(self.extra.is_some());
         match self.stage {
             Stage::Fresh => "fresh hosts".to_owned(),
-            Stage::Formed => format!("{members} members, struck {}x", self.struck),
+            Stage::Formed => format!("{members} members, {} earlier faults", self.injected),
         }
     }
 
-    /// Packages of what faults need on a host.
+    /// The package files of [`TOOLS`].
     pub fn tools(&self) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         for entry in std::fs::read_dir(&self.tools)? {
@@ -163,7 +163,7 @@ impl Scene {
         Client::new(&self.fleet.lab, self.members()?)
     }
 
-    /// Before there is a cluster it is who will found it.
+    /// The etcd leader, or the bootstrap node if there is no cluster yet.
     pub fn leader(&self) -> Result<&Host> {
         let mut client = self.client()?;
         let name = match self.stage {
@@ -184,10 +184,10 @@ impl Scene {
             if leader.name() == name {
                 return Ok(Some(()));
             }
-            let heir = etcd::members(leader)?
+            let target = etcd::members(leader)?
                 .into_iter()
                 .find(|it| it.name == name);
-            let id = format!("{:x}", heir.context("it is no member")?.id);
+            let id = format!("{:x}", target.context("the node is not an etcd member")?.id);
             etcd::etcdctl(leader, None, &["move-leader", &id]).map(|_| None)
         })
     }
@@ -203,18 +203,18 @@ impl Scene {
         Ok(Target::ip(host, self.distribution.port()))
     }
 
-    /// Without a fault.
-    fn go_through(&mut self, operation: Operation) -> Result<()> {
+    /// Runs an operation without a fault.
+    fn run_without_fault(&mut self, operation: Operation) -> Result<()> {
         let id = self.begin(operation)?;
         self.converged(&id, operation, false)?;
         self.ended(operation)
     }
 
-    /// Goes through an operation that is struck, and judges what is left.
+    /// Runs one case and evaluates the result.
     pub fn row(&mut self, place: &Place) -> Result<Row> {
         self.make_ready_for(place.operation)?;
-        if let Some(leaver) = place.operation.leaves() {
-            self.make_lead(leaver)?;
+        if let Some(removed) = place.operation.leaves() {
+            self.make_lead(removed)?;
         }
         let began_from = self.history();
         let writer = match self.writer.take() {
@@ -225,12 +225,12 @@ impl Scene {
         let mut client = self.client()?;
         let observer = Observer::with(move || client.members());
         let (subject, took, note) = self
-            .suffer(place)
+            .run_with_fault(place)
             .map_err(|error| anyhow!("{error:#}\n{}", events::records(&self.fleet)))?;
         self.ended(place.operation)?;
-        let (looks, wrong) = observer.finish();
+        let (looks, violations) = observer.finish();
         let writes = self.writes()?;
-        self.struck += 1;
+        self.injected += 1;
         Ok(Row {
             fault: place.strike.name(),
             operation: place.operation.name().to_owned(),
@@ -238,12 +238,12 @@ impl Scene {
             subject: subject.name().to_owned(),
             began_from,
             seconds: Some((took.as_secs_f64() * 10.0).round() / 10.0),
-            good: wrong.is_empty()
+            good: violations.is_empty()
                 && looks > 0
                 && writes.all > written_before
                 && writes.lost.is_empty(),
-            invariants: match wrong.first() {
-                None => format!("kept ({looks} looks)"),
+            invariants: match violations.first() {
+                None => format!("held ({looks} checks)"),
                 Some(first) => format!("BROKEN: {first}"),
             },
             written_during: writes.all.saturating_sub(written_before),
@@ -253,8 +253,8 @@ impl Scene {
         })
     }
 
-    /// Returns the subject, the time from the fault to a healthy cluster, and what the fault has to say.
-    fn suffer(&self, place: &Place) -> Result<(Host, Duration, String)> {
+    /// Returns the target, the time from the fault until the cluster is healthy, and the fault's note.
+    fn run_with_fault(&self, place: &Place) -> Result<(Host, Duration, String)> {
         let Place {
             strike,
             operation,
@@ -273,27 +273,27 @@ impl Scene {
         self.converged(&id, operation, after.lasts())?;
         let took = since.elapsed();
         let note = after.finish(self)?;
-        self.whole(operation)?;
+        self.wait_healthy(operation)?;
         Ok((subject, took, note))
     }
 
     fn writes(&self) -> Result<Writes> {
-        let writer = self.writer.as_ref().context("nobody writes")?;
+        let writer = self.writer.as_ref().context("no writer is running")?;
         writer.look(self.fleet.node(MEMBERS[0])?)
     }
 
-    /// Returns its id.
+    /// Starts the operation and returns its ID.
     fn begin(&self, operation: Operation) -> Result<String> {
         let fleet = &self.fleet;
         match operation {
             Operation::Form | Operation::Join => {
                 let path =
                     fleet.write_file("faults.yaml", &self.text(&operation.voters_after())?)?;
-                self.begun(&["apply", "-f", &path, "--yes", "--no-wait"])
+                self.submit(&["apply", "-f", &path, "--yes", "--no-wait"])
             }
             Operation::Rotate => {
                 let to = self.balancer(1 - self.at)?.to_string();
-                self.begun(&[
+                self.submit(&[
                     "endpoint",
                     "rotate",
                     "--cluster",
@@ -308,14 +308,15 @@ impl Scene {
             Operation::Replace => {
                 let address = fleet.node(SUCCESSOR)?.ip().to_string();
                 let words = ["node", "replace", JOINER, SUCCESSOR, "--address", &address];
-                self.begun(&[&words[..], &["--yes", "--no-wait"]].concat())
+                self.submit(&[&words[..], &["--yes", "--no-wait"]].concat())
             }
-            Operation::Remove => self.begun(&["node", "remove", SUCCESSOR, "--yes", "--no-wait"]),
+            Operation::Remove => self.submit(&["node", "remove", SUCCESSOR, "--yes", "--no-wait"]),
         }
     }
 
-    /// A coordinator that dies may have taken it without saying so.
-    fn begun(&self, words: &[&str]) -> Result<String> {
+    /// Runs the command and returns the operation's ID. A coordinator that is killed may have accepted it without
+    /// replying.
+    fn submit(&self, words: &[&str]) -> Result<String> {
         let newest = || {
             let operations = self.fleet.json(&["operation", "list"])?;
             Ok(operations["operations"][0]["id"]
@@ -324,7 +325,7 @@ impl Scene {
         };
         let before = eventually(ANSWER, "the coordinator", || newest().map(Some))?;
         let mut asked = false;
-        eventually(ANSWER, &format!("{words:?} to be taken"), || {
+        eventually(ANSWER, &format!("{words:?} to be accepted"), || {
             if std::mem::replace(&mut asked, true) && newest()? != before {
                 return newest();
             }
@@ -332,15 +333,15 @@ impl Scene {
         })
     }
 
-    /// Nobody lends a hand: it is only looked at.
+    /// Waits, without intervening, until the operation succeeds and the cluster is healthy.
     fn converged(&self, id: &str, operation: Operation, lasts: bool) -> Result<()> {
-        let bound = if lasts { CONVERGE_STRUCK } else { CONVERGE };
+        let bound = if lasts { CONVERGE_LASTING } else { CONVERGE };
         events::ended_well(&self.fleet, id, bound)?;
-        self.whole(operation)
+        self.wait_healthy(operation)
     }
 
-    /// Its members, and healthy.
-    fn whole(&self, operation: Operation) -> Result<()> {
+    /// Waits until the cluster has the expected members and is healthy.
+    fn wait_healthy(&self, operation: Operation) -> Result<()> {
         let wanted = operation.voters_after();
         let host = self.fleet.node(MEMBERS[0])?;
         eventually(ANSWER, &format!("the voters {wanted:?}"), || {
@@ -354,7 +355,7 @@ impl Scene {
         healthy.map(drop)
     }
 
-    /// Machines that have left are enrolled again, as their owner would: ready for the next round.
+    /// Records the new state, and enrolls a removed machine again for the next cycle.
     fn ended(&mut self, operation: Operation) -> Result<()> {
         if operation == Operation::Rotate {
             self.at = 1 - self.at;

@@ -1,4 +1,4 @@
-//! The faults. Whatever a fault takes away comes back by itself or after a while, as machines and cables do; nobody tells the product.
+//! The faults. Whatever a fault takes away returns after a while, and quorate is not notified of either.
 
 use super::clock::{self, Shift};
 use super::operation::{JOINER, MEMBERS, SUCCESSOR};
@@ -14,15 +14,15 @@ use anyhow::{Result, bail};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// Shorter than what makes anybody count as dead, longer than every election and heartbeat.
+/// The length of an outage: shorter than any dead-node threshold, and longer than an election or a heartbeat.
 pub const AWAY: Duration = Duration::from_secs(10);
 pub const COORDINATOR: &str = "quorate-coordinator.service";
 pub const AGENT: &str = "quorate-agent.service";
-/// For an etcd to answer that is being formed.
+/// The limit for etcd to respond while the cluster is forming.
 const SERVES: Duration = Duration::from_secs(90);
-/// Of a member that is slow: as long a pause as a disk or a network takes that is no good for etcd, then what is left of a beat.
+/// Slows a member down by stopping etcd for 300 ms of every 400 ms, as a poor disk or network would.
 const SLOW: &str = "while :; do p=$(pgrep -x etcd) && kill -STOP $p && sleep 0.3; kill -CONT $p; sleep 0.1; done 2>/dev/null";
-const SLOW_NO_MORE: &str = "p=$(pgrep -x etcd) && kill -CONT $p";
+const RESUME_ETCD: &str = "p=$(pgrep -x etcd) && kill -CONT $p";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strike {
@@ -34,20 +34,20 @@ pub enum Strike {
     AgentKilledAtSyncs,
     HostPoweredOff,
     SubjectCutOff,
-    SubjectDeaf,
+    SubjectIncomingDropped,
     LeaderCutOff,
-    LeaderDeaf,
+    LeaderIncomingDropped,
     CoordinatorCutOff,
-    CoordinatorUnheard,
+    CoordinatorOutgoingDropped,
     FollowerPaused,
     FollowerSlow,
     CoordinatorDiskFull,
     AgentDiskFull,
     StoreDamaged,
     StoreCutShort,
-    /// Members do not reach the leader, of which the coordinator notices nothing.
+    /// The leader is partitioned from the other members, but not from the coordinator.
     LeaderWithoutPeers,
-    /// etcd takes no writes.
+    /// etcd raises the NOSPACE alarm and rejects writes.
     NoSpace,
     IdentityExpired,
     CoordinatorClock(Shift),
@@ -56,7 +56,7 @@ pub enum Strike {
     OrdersMangled,
 }
 
-/// In how many rows a fault strikes one operation.
+/// Determines how many cases a fault has per operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Span {
     EachStep,
@@ -76,11 +76,11 @@ impl Strike {
         Strike::AgentKilledAtSyncs,
         Strike::HostPoweredOff,
         Strike::SubjectCutOff,
-        Strike::SubjectDeaf,
+        Strike::SubjectIncomingDropped,
         Strike::LeaderCutOff,
-        Strike::LeaderDeaf,
+        Strike::LeaderIncomingDropped,
         Strike::CoordinatorCutOff,
-        Strike::CoordinatorUnheard,
+        Strike::CoordinatorOutgoingDropped,
         Strike::FollowerPaused,
         Strike::FollowerSlow,
         Strike::CoordinatorDiskFull,
@@ -112,11 +112,11 @@ impl Strike {
             Strike::AgentKilledAtSyncs => "agent killed at syncs",
             Strike::HostPoweredOff => "host powered off 10 s",
             Strike::SubjectCutOff => "subject cut off 10 s",
-            Strike::SubjectDeaf => "subject hears nobody 10 s",
+            Strike::SubjectIncomingDropped => "subject hears nobody 10 s",
             Strike::LeaderCutOff => "leader cut off 10 s",
-            Strike::LeaderDeaf => "leader hears nobody 10 s",
+            Strike::LeaderIncomingDropped => "leader hears nobody 10 s",
             Strike::CoordinatorCutOff => "coordinator cut off 10 s",
-            Strike::CoordinatorUnheard => "coordinator unheard 10 s",
+            Strike::CoordinatorOutgoingDropped => "coordinator unheard 10 s",
             Strike::FollowerPaused => "follower paused 10 s",
             Strike::FollowerSlow => "follower slow (300 ms)",
             Strike::CoordinatorDiskFull => "coordinator disk full",
@@ -146,9 +146,9 @@ impl Strike {
             | Strike::CoordinatorCutOff => Span::EachStep,
             Strike::CoordinatorKilled
             | Strike::CoordinatorPoweredOff
-            | Strike::SubjectDeaf
-            | Strike::LeaderDeaf
-            | Strike::CoordinatorUnheard
+            | Strike::SubjectIncomingDropped
+            | Strike::LeaderIncomingDropped
+            | Strike::CoordinatorOutgoingDropped
             | Strike::FollowerPaused
             | Strike::CoordinatorDiskFull
             | Strike::AgentDiskFull
@@ -163,12 +163,12 @@ impl Strike {
         }
     }
 
-    /// What has to be there before the operation begins.
+    /// Sets up what the fault needs before the operation starts.
     pub fn prepare(self, scene: &Scene, subject: &Host, moment: Moment) -> Result<Prepared> {
         let coordinator = &scene.fleet.coordinator;
         let dying = |host, unit, call| {
             let Moment::Write(first) = moment else {
-                bail!("{} strikes at a write, not at {moment}", self.name());
+                bail!("{} is injected at a write, not at {moment}", self.name());
             };
             Struck::install(scene, host)?;
             Struck::begin(host, unit, call, first).map(Prepared::Begun)
@@ -196,11 +196,11 @@ impl Strike {
             | Strike::AgentKilled
             | Strike::HostPoweredOff
             | Strike::SubjectCutOff
-            | Strike::SubjectDeaf
+            | Strike::SubjectIncomingDropped
             | Strike::LeaderCutOff
-            | Strike::LeaderDeaf
+            | Strike::LeaderIncomingDropped
             | Strike::CoordinatorCutOff
-            | Strike::CoordinatorUnheard
+            | Strike::CoordinatorOutgoingDropped
             | Strike::FollowerPaused
             | Strike::FollowerSlow
             | Strike::CoordinatorDiskFull
@@ -214,21 +214,21 @@ impl Strike {
         Ok(Prepared::Nothing)
     }
 
-    /// Returns when the world is whole again, but for what the fault has done to the product; or, of a fault that stays, at once.
+    /// Injects the fault. Returns when a temporary fault is over, or immediately for a lasting one.
     pub fn strike(self, scene: &Scene, subject: &Host, prepared: Prepared) -> Result<After> {
         let coordinator = &scene.fleet.coordinator;
         let done = |struck: Result<()>| struck.map(|()| After::nothing());
         match self {
             Strike::CoordinatorKilled => done(kill(coordinator, COORDINATOR)),
-            Strike::CoordinatorPoweredOff => done(off(coordinator)),
+            Strike::CoordinatorPoweredOff => done(power_cycle(coordinator)),
             Strike::AgentKilled => done(kill_agent(subject)),
-            Strike::HostPoweredOff => done(off(subject)),
-            Strike::SubjectCutOff => done(away(subject)),
-            Strike::SubjectDeaf => done(deaf(scene, subject)),
-            Strike::LeaderCutOff => done(away(scene.leader()?)),
-            Strike::LeaderDeaf => done(deaf(scene, scene.leader()?)),
-            Strike::CoordinatorCutOff => done(away(coordinator)),
-            Strike::CoordinatorUnheard => done(unheard(scene, coordinator)),
+            Strike::HostPoweredOff => done(power_cycle(subject)),
+            Strike::SubjectCutOff => done(disconnect(subject)),
+            Strike::SubjectIncomingDropped => done(drop_incoming(scene, subject)),
+            Strike::LeaderCutOff => done(disconnect(scene.leader()?)),
+            Strike::LeaderIncomingDropped => done(drop_incoming(scene, scene.leader()?)),
+            Strike::CoordinatorCutOff => done(disconnect(coordinator)),
+            Strike::CoordinatorOutgoingDropped => done(drop_outgoing(scene, coordinator)),
             Strike::FollowerPaused => done(paused(scene.follower()?)),
             Strike::FollowerSlow => slow(scene.follower()?),
             Strike::CoordinatorDiskFull => done(disks::full_of_coordinator(coordinator)),
@@ -249,7 +249,7 @@ impl Strike {
     }
 }
 
-/// What a fault has made ready.
+/// The result of [`Strike::prepare`].
 pub enum Prepared {
     Nothing,
     Begun(After),
@@ -270,7 +270,7 @@ impl Prepared {
 
 type Finish = Box<dyn FnOnce(&Scene) -> Result<String>>;
 
-/// What is left to do once the operation is over, such as giving a daemon its own command back. Says what the table is to tell.
+/// The cleanup after the operation, such as restoring a daemon's command line. It returns the note for the table.
 pub struct After {
     lasts: bool,
     finish: Finish,
@@ -288,7 +288,7 @@ impl After {
         }
     }
 
-    /// Of a fault that goes on all the time, which takes longer.
+    /// For a fault that lasts for the whole operation, which then gets more time.
     pub fn lasting(finish: impl FnOnce(&Scene) -> Result<String> + 'static) -> Self {
         After {
             lasts: true,
@@ -310,34 +310,34 @@ pub fn kill(host: &Host, unit: &str) -> Result<()> {
         .map(drop)
 }
 
-/// With its orders, which have units of their own.
+/// Also kills the agent's orders, which run in their own units.
 fn kill_agent(host: &Host) -> Result<()> {
     host.ok(["pkill", "--signal", "KILL", "--exact", "quorate-agent"])
         .map(drop)
 }
 
-fn off(host: &Host) -> Result<()> {
+fn power_cycle(host: &Host) -> Result<()> {
     host.power_cut()?;
     sleep(AWAY);
     host.boot()
 }
 
-fn away(host: &Host) -> Result<()> {
+fn disconnect(host: &Host) -> Result<()> {
     host.cut()?;
     sleep(AWAY);
     host.heal()
 }
 
-/// What it sends arrives.
-fn deaf(scene: &Scene, host: &Host) -> Result<()> {
+/// Drops incoming traffic only.
+fn drop_incoming(scene: &Scene, host: &Host) -> Result<()> {
     let others = scene.others(host);
     others.iter().try_for_each(|it| it.cut_towards(host))?;
     sleep(AWAY);
     others.iter().try_for_each(|it| it.heal_towards(host))
 }
 
-/// What others send arrives.
-fn unheard(scene: &Scene, host: &Host) -> Result<()> {
+/// Drops outgoing traffic only.
+fn drop_outgoing(scene: &Scene, host: &Host) -> Result<()> {
     let others = scene.others(host);
     others.iter().try_for_each(|it| host.cut_towards(it))?;
     sleep(AWAY);
@@ -361,7 +361,7 @@ fn no_space(scene: &Scene) -> Result<()> {
         etcd::run_out_of_space(member).map(Some)
     })?;
     sleep(AWAY);
-    // That member may have left meanwhile.
+    // That member may have been removed meanwhile.
     let stays = scene.fleet.node(MEMBERS[0])?;
     eventually(SERVES, "the alarm to be disarmed", || {
         etcd::etcdctl(stays, None, &["alarm", "disarm"]).map(|_| Some(()))
@@ -379,7 +379,7 @@ fn slow(host: &Host) -> Result<After> {
     let host = host.clone();
     Ok(After::lasting(move |_| {
         slowing.kill()?;
-        host.run(["sh", "-c", SLOW_NO_MORE])?;
+        host.run(["sh", "-c", RESUME_ETCD])?;
         Ok(format!("{host} was slow"))
     }))
 }

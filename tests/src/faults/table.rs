@@ -1,4 +1,4 @@
-//! What came of each fault.
+//! The results of the fault matrix.
 
 use super::place::Place;
 use anyhow::{Context, Result};
@@ -12,14 +12,14 @@ pub struct Row {
     pub fault: String,
     pub operation: String,
     pub step: String,
-    /// Whose order that was.
+    /// The node that received the order.
     pub subject: String,
-    /// What the cluster had been through when the operation began.
+    /// The cluster's state when the operation started.
     pub began_from: String,
-    /// From the fault to the good end of the operation and a healthy cluster; none: never.
+    /// From the fault until the operation succeeded and the cluster was healthy. None if that never happened.
     pub seconds: Option<f64>,
     pub invariants: String,
-    /// Acknowledged writes: while the operation went on, since the cluster was formed, and how many of all are gone.
+    /// Acknowledged writes: during the operation, since the cluster was formed, and how many of those were lost.
     pub written_during: usize,
     pub written: usize,
     pub lost: Option<usize>,
@@ -38,7 +38,7 @@ impl Row {
             subject: String::new(),
             began_from,
             seconds: None,
-            invariants: "not judged".to_owned(),
+            invariants: "not checked".to_owned(),
             written_during: 0,
             written: 0,
             lost: None,
@@ -64,7 +64,7 @@ impl Row {
                 "{} during, {} in all, {lost} lost",
                 self.written_during, self.written
             ),
-            None => "not judged".to_owned(),
+            None => "not checked".to_owned(),
         };
         [
             self.fault.clone(),
@@ -101,9 +101,9 @@ struct Document {
 }
 
 impl Table {
-    /// A new one; or, to go on with it, the one that is there.
+    /// Creates a table or, with `resume`, loads the existing one.
     pub fn open(out: &Path, resume: bool) -> Result<Self> {
-        fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
+        fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
         let path = out.join("table.json");
         let mut rows = Vec::new();
         if resume && path.exists() {
@@ -118,7 +118,7 @@ impl Table {
         })
     }
 
-    /// On the terminal and in the files, so that a run that is cut short has told what it saw.
+    /// Prints and saves the row immediately, so that an interrupted run keeps its results.
     pub fn push(&mut self, row: Row) -> Result<()> {
         println!("{row}");
         let same = |other: &Row| {
@@ -135,13 +135,13 @@ impl Table {
         Ok(fs::write(self.out.join("table.md"), self.markdown())?)
     }
 
-    /// All that is known of a fault that was not survived.
+    /// Saves the diagnostics of a failed case.
     pub fn keep(&self, place: &Place, said: &str) -> Result<()> {
         let name = format!("failed {place}.log")
             .replace(':', "")
             .replace(' ', "-");
         let path = self.out.join(name);
-        println!("more in {}", path.display());
+        println!("details are in {}", path.display());
         Ok(fs::write(path, said)?)
     }
 
@@ -185,7 +185,7 @@ impl fmt::Display for Table {
             writeln!(f, "{row}")?;
         }
         let good = self.rows.iter().filter(|row| row.good).count();
-        write!(f, "{good} of {} faults were survived", self.rows.len())
+        write!(f, "{good} of {} cases passed", self.rows.len())
     }
 }
 
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_is_resumed_keeps_what_was_survived_and_replaces_the_rest() {
+    fn a_resumed_run_keeps_passed_rows_and_replaces_failed_ones() {
         let folder = tempfile::tempdir().unwrap();
         let place = Place::new(Strike::AgentKilled, Operation::Join, Moment::Write(3));
         let mut table = Table::open(folder.path(), false).unwrap();

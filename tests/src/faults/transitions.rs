@@ -1,7 +1,8 @@
-//! A daemon that dies at each of its writes: strace kills it as it enters a system call, of which the kernel tells the number exactly.
+//! Kills a daemon at its writes, by having strace inject SIGKILL at the n-th system call.
 //!
-//! At a sync the write is in the file, and nobody has been told of it; in `pwrite64` it is not, or half of it. A daemon that died at all of
-//! them in one run would get nowhere. So it dies at one in [`LIFE`], and as many runs begin at another one each.
+//! At a sync, the data is in the file but not yet acknowledged. At `pwrite64` it is missing or partial. A daemon that
+//! was killed at every write would make no progress, so it is killed at one in [`LIFE`], and that many cases each start
+//! at a different write.
 
 use super::scene::Scene;
 use super::strike::{After, kill};
@@ -11,10 +12,10 @@ use std::time::Duration;
 
 const TOOL: &str = "/usr/bin/strace";
 const WRAPPER: &str = "/usr/local/sbin/struck";
-/// Writes from one death to the next: enough for steps that keep something in memory from one write to another.
+/// The writes between two kills, enough for steps that keep state in memory across writes.
 pub const LIFE: usize = 8;
-/// Fixed: what varies comes as arguments. `when` counts each thread's calls, and one thread writes; its first call belongs to the start.
-/// Late lives are longer, so that a step with more writes comes to its end too.
+/// A fixed script that takes its parameters as arguments. `when` counts calls per thread; one thread writes, and its
+/// first call is part of startup. Later runs last longer, so that a step with more writes also finishes.
 const SCRIPT: &str = r#"#!/bin/sh
 call=$1
 first=$2
@@ -37,7 +38,7 @@ impl Struck {
         host.write(WRAPPER, SCRIPT, 0o755)
     }
 
-    /// From its next start on, which is now. Its first life ends at the call of that number.
+    /// Restarts the unit under strace. The first kill is at call number `first`.
     pub fn begin(host: &Host, unit: &'static str, call: &str, first: usize) -> Result<After> {
         let file = format!("/run/systemd/system/{unit}.d/struck.conf");
         let command = host.ok(["systemctl", "show", "--property=ExecStart", "--value", unit])?;
@@ -50,8 +51,8 @@ impl Struck {
         ])?;
         let count = format!("/var/lib/{}/struck", folder.trim());
         let command = argv(&command).with_context(|| format!("{unit}: {command}"))?;
-        // Its own filter has no ptrace; strace, which ends by itself, is not to be waited for; and after an orderly end of its last life
-        // agents would take their time to come back.
+        // The unit's syscall filter blocks ptrace. strace exits by itself, so systemd need not wait for it. The last
+        // stop uses SIGKILL, because agents reconnect slowly after an orderly shutdown.
         let text = format!(
             "[Service]\nExecStart=\nExecStart={WRAPPER} {call} {first} {LIFE} {command}\nSystemCallFilter=\nKillMode=process\nKillSignal=SIGKILL\n"
         );
@@ -74,13 +75,13 @@ impl Struck {
                 scene.fleet.wait_none_lost()?;
             }
             let deaths = lives.trim().parse::<usize>()?.saturating_sub(1);
-            ensure!(deaths > 0, "it never died");
+            ensure!(deaths > 0, "the daemon was never killed");
             Ok(format!("deaths: {deaths}"))
         }))
     }
 }
 
-/// Of what systemd shows: `{ path=/usr/bin/x ; argv[]=/usr/bin/x run ; ignore_errors=no ; ...`.
+/// Extracts the command from systemd's `{ path=/usr/bin/x ; argv[]=/usr/bin/x run ; ignore_errors=no ; ...`.
 fn argv(shown: &str) -> Option<&str> {
     let (_, rest) = shown.split_once("argv[]=")?;
     Some(rest.split_once(" ;")?.0)

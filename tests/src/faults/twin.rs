@@ -1,4 +1,4 @@
-//! A copy of the coordinator's state that somebody has started on another machine, of before the coordinator's last start.
+//! A stale copy of the coordinator on another machine, made before the coordinator's last restart.
 
 use super::operation::MEMBERS;
 use super::scene::Scene;
@@ -9,21 +9,22 @@ use anyhow::{Context, Result, bail, ensure};
 use std::time::Duration;
 
 const NAME: &str = "twin";
-/// The node that is led to the copy: no operation takes it away.
-const LED: &str = MEMBERS[2];
+/// The node that is redirected to the copy. No operation removes it.
+const REDIRECTED: &str = MEMBERS[2];
 const PORT: u16 = 7443;
 const SOON: Duration = Duration::from_secs(60);
 const COPY: &str = "/root/copy.tar";
-/// While it stands still, so that the copy is of one moment; what it holds beside its records is nothing that it decides by.
-const TAKE: &str = "set -e; systemctl kill -s STOP quorate-coordinator; trap 'systemctl kill -s CONT quorate-coordinator' EXIT; \
+/// Copies the state while the coordinator is paused, so that it is consistent. Artifacts are skipped, because no
+/// decision depends on them.
+const COPY_STATE: &str = "set -e; systemctl kill -s STOP quorate-coordinator; trap 'systemctl kill -s CONT quorate-coordinator' EXIT; \
     tar -C / --exclude=var/lib/quorate/artifacts -cf /root/copy.tar var/lib/quorate etc/quorate";
-/// What a second one on the same state says.
+/// The error of a second coordinator on the same state directory.
 const IN_USE: &str = "another coordinator uses";
-/// And one on a copy of it.
+/// The error of a coordinator on a copy of that directory.
 const COPIED: &str = "another machine's coordinator";
 const MACHINE_ID: &str = "/etc/machine-id";
 
-/// Removed with this.
+/// The host is removed on drop.
 pub struct Twin(Host);
 
 impl Twin {
@@ -33,12 +34,13 @@ impl Twin {
         Ok(twin)
     }
 
-    /// A second one is refused, on the same state and on a copy. As a clone of the machine it runs; then the coordinator dies and comes back
-    /// newer than the copy, and one node is led to the copy: which gets to know that it is not the one.
+    /// Checks that a second coordinator refuses to start on the same state and on a copy. Then starts the copy with a
+    /// cloned machine ID, restarts the original so that it has the higher epoch, and redirects one node to the copy,
+    /// which must step down.
     pub fn start(self, scene: &Scene) -> Result<After> {
         let coordinator = &scene.fleet.coordinator;
         refused(coordinator, IN_USE)?;
-        coordinator.ok(["sh", "-c", TAKE])?;
+        coordinator.ok(["sh", "-c", COPY_STATE])?;
         self.0.write(COPY, coordinator.read(COPY)?, 0o600)?;
         let (from, to) = (coordinator.ip(), self.0.ip());
         let unpack = format!(
@@ -54,13 +56,13 @@ impl Twin {
             self.quorate(&["nodes"]).map(Some)
         })?;
         kill(coordinator, COORDINATOR)?;
-        // One that has heard the newer one, not one that is still to choose.
-        let led = scene.fleet.node(LED)?;
+        // Wait until the node has seen the higher epoch.
+        let redirected = scene.fleet.node(REDIRECTED)?;
         eventually(SOON, "the coordinator to be back", || {
-            scene.fleet.wait_connected(LED).map(Some)
+            scene.fleet.wait_connected(REDIRECTED).map(Some)
         })?;
         let address = format!("{to}:{PORT}");
-        led.ok(["quorate-agent", "coordinator", &address])?;
+        redirected.ok(["quorate-agent", "coordinator", &address])?;
         Ok(After::new(move |scene| self.finish(scene)))
     }
 
@@ -72,9 +74,9 @@ impl Twin {
         }
     }
 
-    /// The copy has stepped back, and nobody obeys it.
+    /// Checks that the copy has stepped down and has no connected nodes.
     fn finish(self, scene: &Scene) -> Result<String> {
-        let said = eventually(SOON, "the copy to step back", || {
+        let said = eventually(SOON, "the copy to step down", || {
             let status = self.quorate(&["status"])?;
             let said = format!("{}{}", status.stdout, status.stderr);
             ensure!(said.contains("SUPERSEDED"), "{said}");
@@ -87,12 +89,16 @@ impl Twin {
         let nodes = self.quorate(&["nodes", "-o", "json"])?;
         let nodes: serde_json::Value = serde_json::from_str(&nodes.stdout)?;
         let nodes = nodes["nodes"].as_array().context("no nodes")?;
-        let at_it: Vec<_> = nodes.iter().filter(|it| it["connected"] == true).collect();
-        ensure!(at_it.is_empty(), "nodes at the copy: {at_it:?}");
+        let connected: Vec<_> = nodes.iter().filter(|it| it["connected"] == true).collect();
+        ensure!(
+            connected.is_empty(),
+            "nodes are connected to the copy: {connected:?}"
+        );
         scene.fleet.wait_none_lost()?;
-        // So that it forgets this address: it would go to the next copy while the coordinator restarts, and stay until its session ends.
-        scene.fleet.enroll_again(scene.fleet.node(LED)?)?;
-        Ok("the copy stepped back".to_owned())
+        // Enroll again so that the node forgets this address. Otherwise it would connect to the next copy while the
+        // coordinator restarts, and stay there.
+        scene.fleet.enroll_again(scene.fleet.node(REDIRECTED)?)?;
+        Ok("the copy stepped down".to_owned())
     }
 }
 
@@ -109,7 +115,7 @@ fn refused(host: &Host, why: &str) -> Result<()> {
     let second = host.run_within(SOON, serve)?;
     ensure!(
         !second.success() && second.stderr.contains(why),
-        "a second one on {host}: {second:?}"
+        "a second coordinator on {host}: {second:?}"
     );
     Ok(())
 }

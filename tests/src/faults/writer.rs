@@ -1,4 +1,4 @@
-//! Writes one key after the other through whichever member takes it, and remembers those that were acknowledged.
+//! Writes sequential keys through any member, and records those that were acknowledged.
 
 use super::client::Client;
 use crate::lab::Host;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Each write is synced by all members, on one disk; the machine has other work.
+/// All members sync each write to one shared disk, so the rate is low.
 const PAUSE: Duration = Duration::from_millis(300);
 const PREFIX: &str = "written/";
 
@@ -20,7 +20,7 @@ pub struct Writer {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Of all that were acknowledged.
+/// The number of acknowledged writes, and those that were lost.
 pub struct Writes {
     pub all: usize,
     pub lost: Vec<String>,
@@ -53,7 +53,7 @@ impl Writer {
         lock(&self.acknowledged).len()
     }
 
-    /// Looks for each of them.
+    /// Checks that every acknowledged key exists.
     pub fn look(&self, host: &Host) -> Result<Writes> {
         let acknowledged = lock(&self.acknowledged).clone();
         let words = ["get", PREFIX, "--prefix", "--keys-only"];

@@ -1,4 +1,4 @@
-//! Commands that go on running inside a host while the test does something else.
+//! Commands that run in the background on a host.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -33,7 +33,7 @@ impl Host {
             let mut command = self.command(&args)?;
             command.stdin(Stdio::null());
             command.stdout(said.try_clone()?).stderr(said.try_clone()?);
-            // A group of its own: killing nsenter alone would leave the command behind.
+            // Use a new process group, because killing only nsenter would leave the command running.
             command.process_group(0);
             let child = command.spawn()?;
             let what = what.clone();
@@ -44,25 +44,25 @@ impl Host {
 }
 
 impl Background {
-    /// Its exit code, if it has ended.
+    /// The exit code, if the command has exited.
     pub fn ended(&mut self) -> Result<Option<i32>> {
         Ok(self.child.try_wait()?.map(exit_code))
     }
 
-    /// Waits for its end and returns its exit code.
+    /// Waits for the command to exit, and returns its exit code.
     pub fn wait(&mut self, timeout: Duration) -> Result<i32> {
-        let what = format!("the end of {}", self.what);
+        let what = format!("{} to exit", self.what);
         let ended = eventually(timeout, &what, || self.ended());
         let said = self.said().unwrap_or_default();
-        ended.with_context(|| format!("it said so far: {said}"))
+        ended.with_context(|| format!("its output so far: {said}"))
     }
 
-    /// All it wrote so far, standard output and standard error together.
+    /// Standard output and standard error so far, interleaved.
     pub fn said(&self) -> Result<String> {
         let mut bytes = Vec::new();
         let mut part = [0; 8192];
         loop {
-            // At a place of our own: the command shares the file's position and goes on writing.
+            // Read at an explicit offset, because the running command shares the file position.
             match self.said.read_at(&mut part, bytes.len() as u64)? {
                 0 => return Ok(String::from_utf8_lossy(&bytes).into_owned()),
                 read => bytes.extend_from_slice(&part[..read]),
@@ -70,7 +70,7 @@ impl Background {
         }
     }
 
-    /// Kills it and what it started, unless that left its process group.
+    /// Kills the command's process group.
     pub fn kill(&mut self) -> Result<()> {
         if self.ended()?.is_some() {
             return Ok(());

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use super::apt::{Debian, mirror};
 use super::{cache, machine};
 
-/// Nothing here that the product is to install itself.
+/// Excludes everything that quorate must install itself.
 const PACKAGES: &[&str] = &[
     "systemd",
     "systemd-sysv",
@@ -26,7 +26,7 @@ const PACKAGES: &[&str] = &[
     "iputils-ping",
 ];
 
-/// Units of no use here: logins on a console that is a pipe, and timers that would call Debian's mirror.
+/// Units that are useless here: logins on a console that is a pipe, and timers that would contact Debian's mirror.
 const MASKED_UNITS: &[&str] = &[
     "console-getty.service",
     "getty.target",
@@ -39,13 +39,13 @@ const MASKED_UNITS: &[&str] = &[
     "systemd-networkd-wait-online.service",
 ];
 
-/// Hosts share the machine's kernel: settings of Debian's that no namespace holds would change the machine.
+/// Hosts share the machine's kernel, so these sysctls, which are not namespaced, would change the machine.
 const MASKED_SYSCTLS: &[&str] = &["50-pid-max.conf", "99-protect-links.conf"];
 
-/// dpkg is not to wait for the machine's disk, a second for each host: what a host has written is there after its power was cut.
+/// dpkg's syncs would cost a second per host. They are not needed, because a simulated power cut loses no writes.
 const DPKG: &str = "force-unsafe-io\n";
 
-/// What a container lacks against a virtual machine, given back at each boot, before any other service.
+/// Sets up the mounts that a virtual machine has and a container lacks, before any other service.
 const MOUNTS_UNIT: &str = r#"[Unit]
 Description=Writable cgroups and shared mounts, as on a virtual machine
 DefaultDependencies=no
@@ -73,7 +73,7 @@ done
 mount --make-rshared /
 "#;
 
-/// The base root of a release, made now unless an equal one is there already.
+/// The base root file system of a release, from the cache if possible.
 pub(super) fn prepare(release: Debian) -> Result<PathBuf> {
     let suite = release.codename();
     let texts = [suite, DPKG, MOUNTS_UNIT, MOUNTS_SCRIPT];
@@ -104,7 +104,7 @@ fn configure(root: &Path) -> Result<()> {
     let wants = etc.join("systemd/system/sysinit.target.wants");
     fs::create_dir_all(&wants)?;
     symlink(format!("/{unit}"), wants.join("lab-mounts.service"))?;
-    // Every host writes its own; one of debootstrap's would name the machine it was made on.
+    // Each host writes its own versions. debootstrap's describe the machine that it ran on.
     for file in ["machine-id", "hostname", "resolv.conf", "hosts"] {
         let path = etc.join(file);
         if path.symlink_metadata().is_ok() {

@@ -1,4 +1,4 @@
-//! Folders that take long to make, and that all labs and later runs share.
+//! Caches directories that are slow to create, for all labs and later runs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,8 @@ use anyhow::{Context, Result};
 use super::lock;
 use super::place::{Place, digest};
 
-/// The folder of this kind and key. If there is none yet, `make` fills an empty one; an interrupted run leaves nothing that looks finished.
+/// The directory for this kind and key. If it does not exist, `make` fills an empty one, which is renamed into place
+/// only on success.
 pub fn folder(kind: &str, key: &[&str], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let place = Place::from_env()?;
     let folder = place.home().join(format!("{kind}-{:016x}", digest(key)));
@@ -21,8 +22,8 @@ pub fn folder(kind: &str, key: &[&str], make: impl FnOnce(&Path) -> Result<()>) 
         fs::remove_dir_all(&unfinished)?;
     }
     fs::create_dir(&unfinished)?;
-    eprintln!("lab: making {} (once)", folder.display());
-    make(&unfinished).with_context(|| format!("cannot make {}", folder.display()))?;
+    eprintln!("lab: creating {} (first use only)", folder.display());
+    make(&unfinished).with_context(|| format!("cannot create {}", folder.display()))?;
     fs::rename(&unfinished, &folder)?;
     Ok(folder)
 }

@@ -1,6 +1,6 @@
-//! A cgroup of its own for each host in every hierarchy, so that the pods of two hosts never share a name.
+//! Gives each host its own cgroup in every hierarchy, so that the pod cgroups of two hosts never collide.
 //!
-//! Works on machines with cgroup v1 hierarchies (pure or hybrid) and on those with v2 alone.
+//! Works with cgroup v1 (pure or hybrid) and with v2.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,16 +17,16 @@ const ROOT: &str = "/sys/fs/cgroup";
 /// systemd-nspawn refuses to set up v1 hierarchies without these.
 const WANTED_V1: &[&str] = &["net_cls", "net_prio", "perf_event", "hugetlb"];
 
-/// Puts itself into each given cgroup, then becomes the command after `--`. The script is fixed and
-/// takes what varies as arguments: no input is ever read as shell.
+/// Joins each given cgroup, then executes the command after `--`. The script is fixed and takes its parameters as
+/// arguments, so no input is interpreted as shell code.
 const ENTER: &str = r#"while [ "$1" != -- ]; do echo $$ > "$1/cgroup.procs" || exit 125; shift; done; shift; exec "$@""#;
 
-/// True where there is no hierarchy but v2's.
+/// Whether the machine has only cgroup v2.
 pub(super) fn unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").exists()
 }
 
-/// Mounts what systemd-nspawn wants to find.
+/// Mounts the v1 hierarchies that systemd-nspawn requires.
 pub(super) fn prepare_machine() -> Result<()> {
     if unified() {
         return Ok(());
@@ -49,12 +49,12 @@ pub(super) struct Cgroups {
 }
 
 impl Cgroups {
-    /// Makes them below the cgroups of this process, and writes the list to `list` first, so that
-    /// another process can find and remove them.
+    /// Creates the cgroups below those of this process. Their paths are written to `list` first, so that another
+    /// process can remove them.
     pub(super) fn make(place: &Place, name: &str, list: &Path) -> Result<Self> {
         let scoped = place.scoped(name);
         let groups = if unified() {
-            // Below the root: a group with processes of its own (ours) may not have controllers below it.
+            // Directly below the root, because a cgroup that has processes cannot delegate controllers.
             vec![Path::new(ROOT).join(scoped)]
         } else {
             let own = fs::read_to_string("/proc/self/cgroup")?;
@@ -67,12 +67,12 @@ impl Cgroups {
         let lines: Vec<_> = groups.iter().map(|group| group.to_string_lossy()).collect();
         fs::write(list, lines.join("\n"))?;
         for group in &groups {
-            make_group(group).with_context(|| format!("cannot make {}", group.display()))?;
+            make_group(group).with_context(|| format!("cannot create {}", group.display()))?;
         }
         Ok(Self { groups })
     }
 
-    /// Those a host was given before, maybe by another process.
+    /// Loads the cgroups that a host was given earlier, possibly by another process.
     pub(super) fn listed(list: &Path) -> Result<Self> {
         let lines = match fs::read_to_string(list) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
@@ -88,8 +88,8 @@ impl Cgroups {
         enter(&self.groups)
     }
 
-    /// As [`Self::enter`] for a command that joins the host after its boot. In the hierarchies systemd
-    /// rules, systemd-nspawn has given the host a group below by then, and the command belongs there.
+    /// Like [`Self::enter`], for a command that joins a booted host. In the hierarchies that systemd manages, it must
+    /// join the child cgroup that systemd-nspawn has created.
     pub(super) fn enter_later(&self) -> Result<Command> {
         let mut groups = self.groups.clone();
         for group in &mut groups {
@@ -102,7 +102,7 @@ impl Cgroups {
         Ok(enter(&groups))
     }
 
-    /// Stops every process of the host where it stands, or lets them go on.
+    /// Freezes or thaws all of the host's processes.
     pub(super) fn freeze(&self, frozen: bool) -> Result<()> {
         let (file, value) = match (unified(), frozen) {
             (true, true) => ("cgroup.freeze", "1"),
@@ -119,7 +119,8 @@ impl Cgroups {
         fs::write(&file, value).with_context(|| format!("cannot write {}", file.display()))
     }
 
-    /// Every process in them, by the machine's numbers. A process is in all of them, so one is enough.
+    /// The PIDs of the host's processes in the machine's namespace. Every process is in all hierarchies, so one is
+    /// enough.
     pub(super) fn processes(&self) -> Vec<i32> {
         let mut pids = Vec::new();
         for group in self.groups.iter().take(1) {
@@ -128,7 +129,7 @@ impl Cgroups {
         pids
     }
 
-    /// Removes them once the kernel has taken the last dead process out of them.
+    /// Removes the cgroups, waiting until the kernel has emptied them.
     pub(super) fn remove(&self) -> Result<()> {
         for group in &self.groups {
             let what = format!("{} to be empty", group.display());
@@ -160,7 +161,7 @@ fn own_group(line: &str) -> Option<PathBuf> {
 
 fn make_group(group: &Path) -> Result<()> {
     fs::create_dir_all(group)?;
-    // A cpuset takes no process before it has processors and memory, and its children must inherit them.
+    // A cpuset accepts no process until it has CPUs and memory nodes, and its children must inherit them.
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let own = group.join(file);
         if !unified() && own.exists() {
@@ -182,7 +183,7 @@ fn collect_processes(group: &Path, pids: &mut Vec<i32>) {
     }
 }
 
-/// cgroup folders go by rmdir alone, from the leaves up; their files are the kernel's.
+/// Removes cgroups with rmdir, leaves first. Their files cannot be deleted.
 fn remove_tree(group: &Path) -> Result<()> {
     if !group.is_dir() {
         return Ok(());

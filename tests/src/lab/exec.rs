@@ -1,4 +1,4 @@
-//! Commands and files inside a host.
+//! Runs commands inside a host.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -12,12 +12,12 @@ use super::host::Host;
 use super::machine;
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// A command that hangs (on a host that is cut off, say) must not hang the whole run.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// A command that hangs, such as on a disconnected host, must not hang the whole run.
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// What timeout(1) exits with.
 const TIMED_OUT: i32 = 124;
 
-/// How a command inside a host ended, and what it said.
+/// The exit code and output of a command inside a host.
 #[derive(Clone, Debug)]
 pub struct Output {
     /// Its exit code; 128 + N if signal N killed it.
@@ -33,9 +33,9 @@ impl Output {
 }
 
 impl Host {
-    /// Runs a command to its end. An exit code other than 0 is no error; being unable to run it is.
+    /// Runs a command to completion. A non-zero exit code is not an error.
     pub fn run<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Result<Output> {
-        self.run_within(PATIENCE, args)
+        self.run_within(TIMEOUT, args)
     }
 
     /// As [`Self::run`], but kills the command and fails when it takes longer than `limit`.
@@ -61,7 +61,7 @@ impl Host {
         self.must(&words(args), Input::Bytes(input))
     }
 
-    /// A command for the inside of this host, to be run as the caller likes (with a terminal, say).
+    /// Builds a command that runs inside this host, for callers that need control over it, such as a terminal.
     pub fn command<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Result<Command> {
         let init = self.init()?.pid.to_string();
         let mut command = self.cgroups()?.enter_later()?;
@@ -73,7 +73,7 @@ impl Host {
     }
 
     pub(super) fn must(&self, args: &[OsString], input: Input<'_>) -> Result<String> {
-        let output = self.finish(PATIENCE, args, input)?;
+        let output = self.finish(TIMEOUT, args, input)?;
         if !output.success() {
             bail!(
                 "{self}: `{}` exited with {}: {}",
@@ -102,8 +102,8 @@ impl Host {
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         };
         if output.status == TIMED_OUT && start.elapsed() >= limit {
-            let heard = output.stderr.trim();
-            bail!("{}: not done after {limit:?}: {heard}", what());
+            let stderr = output.stderr.trim();
+            bail!("{}: not done after {limit:?}: {stderr}", what());
         }
         Ok(output)
     }

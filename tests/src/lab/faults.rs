@@ -1,4 +1,4 @@
-//! What can happen to a host: loss of power, of its cable, of one peer, of time.
+//! Host faults: power cuts, network partitions and pauses.
 
 use std::time::Duration;
 
@@ -12,13 +12,14 @@ use super::wait::eventually;
 const SHUTDOWN: Duration = Duration::from_secs(100);
 
 impl Host {
-    /// Everything in the host is dead at once, and no peer hears a word of it. The disk stays.
+    /// Kills all of the host's processes at once, without notifying any peer. The disk is kept.
     pub fn power_cut(&self) -> Result<()> {
         let cut = || -> Result<()> {
             let supervisor = self.supervisor().context("it is not running")?;
-            // First the cable: the kernel closes a killed process's connections politely, power cuts do not.
+            // Disconnect first, because the kernel would close the killed processes' connections, which a power cut
+            // does not.
             network::set_link(self.place(), self.name(), false)?;
-            // The frozen cannot die.
+            // Frozen processes cannot be killed.
             self.resume()?;
             sweep::stop(supervisor)?;
             self.power_off()
@@ -42,7 +43,7 @@ impl Host {
         let supervisor = self.supervisor();
         let supervisor = supervisor.with_context(|| format!("{self} is not running"))?;
         self.ok(["systemctl", "--no-block", verb])?;
-        eventually(SHUTDOWN, &format!("{self} to end by {verb}"), || {
+        eventually(SHUTDOWN, &format!("{self} to stop for {verb}"), || {
             Ok((!supervisor.alive()).then_some(()))
         })?;
         self.power_off()
@@ -64,7 +65,7 @@ impl Host {
             return Ok(());
         }
         network::set_link(self.place(), self.name(), !cut)
-            .with_context(|| format!("{self}: cannot change its cable"))
+            .with_context(|| format!("{self}: cannot change its link state"))
     }
 
     /// Drops all traffic between this host and `other`, both ways, silently.
@@ -78,7 +79,7 @@ impl Host {
         other.heal_towards(self)
     }
 
-    /// Drops what this host sends to `other`, and not what comes back, silently.
+    /// Silently drops traffic from this host to `other`, in that direction only.
     pub fn cut_towards(&self, other: &Host) -> Result<()> {
         network::set_blocked(self.place(), self.name(), other.name(), true)
             .with_context(|| format!("{self}: cannot cut it off towards {other}"))
@@ -89,7 +90,7 @@ impl Host {
             .with_context(|| format!("{self}: cannot heal it towards {other}"))
     }
 
-    /// Stops every process where it stands; connections stay open and the kernel still answers pings.
+    /// Freezes all processes. Connections stay open, and the kernel still answers pings.
     pub fn pause(&self) -> Result<()> {
         self.cgroups()?
             .freeze(true)
@@ -102,7 +103,7 @@ impl Host {
             .with_context(|| format!("{self}: cannot resume it"))
     }
 
-    /// Kills the host and removes all there is of it.
+    /// Kills the host and deletes it.
     pub fn down(&self) -> Result<()> {
         if self.running() {
             self.power_cut()?;

@@ -1,4 +1,4 @@
-//! Files of a running host, always by its own eyes: its mounts and links are what counts.
+//! Reads and writes files from inside a running host, so that its mounts and symlinks apply.
 
 use std::fs::File;
 use std::path::Path;
@@ -10,8 +10,7 @@ use super::exec::{Input, words};
 use super::host::Host;
 use super::machine;
 
-/// Stores standard input as file $1 with mode $2, in one step as seen by readers. A fixed script: what
-/// varies comes as arguments.
+/// Atomically stores standard input as file $1 with mode $2. The script is fixed and takes its parameters as arguments.
 const STORE: &str = r#"set -eu
 mkdir -p "$(dirname "$1")"
 new=$(mktemp "$1.XXXXXX")
@@ -32,8 +31,8 @@ impl Host {
         let mut command = self.command(["cat", "--", path])?;
         let output = machine::output_from(&mut command, Stdio::null())?;
         if !output.status.success() {
-            let heard = String::from_utf8_lossy(&output.stderr);
-            bail!("{self}: cannot read {path}: {}", heard.trim());
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            bail!("{self}: cannot read {path}: {}", stderr.trim());
         }
         Ok(output.stdout)
     }
@@ -94,7 +93,7 @@ impl Host {
         installed.map(drop)
     }
 
-    /// The oldest process of that name, by the host's own numbers.
+    /// The PID, in the host's namespace, of the oldest process with this name.
     pub fn pid_of(&self, name: &str) -> Result<Option<i32>> {
         let found = self.run(["pgrep", "--oldest", "--exact", name])?;
         match found.status {

@@ -1,4 +1,4 @@
-//! One host: made, booted, cut off, killed, removed.
+//! Creates and boots one host.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -21,7 +21,7 @@ use super::sweep;
 use super::wait::eventually;
 
 const BOOT: Duration = Duration::from_secs(180);
-/// What a host has changed of the base root, and what overlayfs needs beside it.
+/// The overlayfs upper and work directories of a host.
 pub(super) const UPPER: &str = "up";
 pub(super) const WORK: &str = "work";
 
@@ -42,12 +42,12 @@ struct State {
     child: Option<Child>,
     supervisor: Option<Process>,
     init: Option<Process>,
-    /// Whether the cable is out; it stays so over a power cut.
+    /// Whether the host is disconnected. This persists across power cuts.
     cut: bool,
 }
 
 impl Host {
-    /// A host whose disk is there: a new one, or one of another process.
+    /// A handle for a host in the lab's record, which this or another process created.
     pub(super) fn existing(shared: Arc<Shared>, name: &str, ip: Ipv4Addr) -> Self {
         let name = name.to_owned();
         let state = Mutex::default();
@@ -87,13 +87,13 @@ impl Host {
         let uuid = fs::read_to_string("/proc/sys/kernel/random/uuid")?;
         fs::write(etc.join("machine-id"), uuid.replace('-', ""))?;
         fs::write(etc.join("hostname"), format!("{}\n", self.name()))?;
-        // Nobody answers there, and says so at once; without the file kubelet and CoreDNS do not start.
+        // No resolver listens there, so queries fail fast. The kubelet and CoreDNS do not start without the file.
         let resolver = format!("nameserver {}\n", network::GATEWAY);
         fs::write(etc.join("resolv.conf"), resolver)?;
         Ok(())
     }
 
-    /// The layers that are there, as one disk.
+    /// Mounts the existing layers as the host's root file system.
     pub(super) fn mount_disk(&self) -> Result<()> {
         let dir = self.dir();
         let options = format!(
@@ -113,7 +113,7 @@ impl Host {
         .with_context(|| format!("{self}: cannot mount its disk"))
     }
 
-    /// Powers the host on with the disk it has, and waits until systemd says that it is up.
+    /// Powers the host on, and waits until systemd has finished booting.
     pub fn boot(&self) -> Result<()> {
         self.start()
             .with_context(|| format!("{self}: cannot boot"))?;
@@ -140,7 +140,7 @@ impl Host {
     fn start(&self) -> Result<()> {
         ensure!(!self.running(), "it is running already");
         let place = self.place();
-        // As after power-on: no connection, route or firewall rule of before.
+        // As after a power-on, no connection, route or firewall rule remains.
         self.power_off()?;
         network::plug(place, self.name(), self.ip())?;
         network::set_link(place, self.name(), !self.state().cut)?;
@@ -163,15 +163,15 @@ impl Host {
         self.supervisor().is_some()
     }
 
-    /// Takes note that its supervisor was killed by somebody else.
+    /// Reaps the supervisor after something else has killed it.
     pub(super) fn reap(&self) {
         if let Some(mut child) = self.state().child.take() {
-            // An error can only say that it was waited for already.
+            // An error means that it was already reaped.
             drop(child.wait());
         }
     }
 
-    /// What is left to do once its processes are gone.
+    /// Releases the host's network and cgroups once its processes are gone.
     pub(super) fn power_off(&self) -> Result<()> {
         let mut state = self.state();
         state.init = None;
@@ -184,12 +184,12 @@ impl Host {
         cgroups.remove()
     }
 
-    /// PID 1 of the host, by the machine's number.
+    /// The host's init process, as seen from the machine.
     pub(super) fn init(&self) -> Result<Process> {
         let supervisor = self.supervisor();
         let mut state = self.state();
         if !state.init.is_some_and(Process::alive) {
-            // A reboot from inside makes a new one below the same supervisor.
+            // A reboot from inside starts a new init under the same supervisor.
             state.init = supervisor.and_then(init_of);
         }
         state.init.with_context(|| format!("{self} is not running"))
@@ -221,7 +221,7 @@ impl Host {
         &self.0.shared
     }
 
-    /// Whether the cable is out, from now on.
+    /// Records whether the host is disconnected.
     pub(super) fn note_cut(&self, cut: bool) {
         self.state().cut = cut;
     }

@@ -1,4 +1,4 @@
-//! What the hosts of a failed test had to say.
+//! Saves the hosts' journals for diagnosing a failed test.
 
 use std::fs;
 use std::thread;
@@ -9,7 +9,7 @@ use super::host::Host;
 use super::machine;
 use super::place::Place;
 
-/// Keeps each host's journal when its disk goes, in a folder named after the test.
+/// Saves each host's journal in a directory named after the test, before the disks are deleted.
 pub(super) fn save(place: &Place, hosts: &[Host]) -> Result<()> {
     if hosts.is_empty() {
         return Ok(());
@@ -27,7 +27,7 @@ pub(super) fn save(place: &Place, hosts: &[Host]) -> Result<()> {
             host.disk().join("var/log/journal").display()
         );
         let text = machine::run("journalctl", [&logs, "--no-pager", "--lines=5000"]);
-        // A host that never came up has none; its console was part of the error then.
+        // A host that never booted has no journal. Its console output was part of the boot error.
         let text = text.unwrap_or_else(|error| format!("{error:#}"));
         fs::write(dir.join(format!("{host}.journal")), text)?;
     }

@@ -1,4 +1,4 @@
-//! One user of a lab at a time, and one who makes what labs share.
+//! File locks that give a lab, or a shared cache entry, one user at a time.
 
 use std::env;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -33,7 +33,7 @@ pub(super) fn prepare(place: &Place) -> Result<Flock<File>> {
     }
 }
 
-/// The same, unless somebody uses it.
+/// Like [`prepare`], but returns None if the lab is in use.
 pub(super) fn prepare_if_free(place: &Place) -> Result<Option<Flock<File>>> {
     Ok(Flock::lock(file(place)?, FlockArg::LockExclusiveNonblock).ok())
 }
@@ -53,7 +53,7 @@ fn file(place: &Place) -> Result<File> {
 fn prepare_folder(place: &Place) -> Result<()> {
     ensure!(
         nix::unistd::geteuid().is_root(),
-        "the lab boots real hosts and needs root: run as root (tests/run does all)"
+        "the lab boots real hosts and must run as root; tests/run sets everything up"
     );
     let path = env::var_os("PATH").unwrap_or_default();
     let found = |tool: &&&str| env::split_paths(&path).any(|dir| dir.join(tool).exists());
@@ -63,7 +63,7 @@ fn prepare_folder(place: &Place) -> Result<()> {
         "the lab needs {}: tests/run installs them",
         missing.join(", ")
     );
-    // Closed to others: hosts hold keys.
+    // Only root may read it, because hosts contain keys.
     let mut dir = DirBuilder::new();
     Ok(dir.recursive(true).mode(0o700).create(place.dir())?)
 }

@@ -38,8 +38,8 @@ pub(super) fn output(command: &mut Command, input: &[u8]) -> Result<Output> {
     }
     let mut child = start(command, Stdio::piped())?;
     let pipe = child.stdin.take();
-    // Written beside the reading of the output: a command that answers while it reads would else
-    // block for ever. A command may well end without reading everything, so a write error says nothing.
+    // Write on another thread, or a command that prints while it reads could deadlock. Write errors are ignored,
+    // because a command may exit without reading everything.
     thread::scope(|scope| {
         if let Some(mut pipe) = pipe {
             scope.spawn(move || drop(pipe.write_all(input)));

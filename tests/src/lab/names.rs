@@ -1,4 +1,4 @@
-//! How hosts find each other by name: lines of the lab's in each host's /etc/hosts.
+//! Name resolution between hosts, through entries in each host's /etc/hosts.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -10,11 +10,11 @@ use super::network;
 use super::place::Place;
 use super::record::Record;
 
-/// Ends every line of ours; what else is in the file is the host's and stays.
-const MARK: &str = " # lab";
+/// Marks the lab's lines. All other lines are preserved.
+const MARKER: &str = " # lab";
 
-/// Writes the names of all hosts into all hosts. `n1` is the IPv4 address and `n1-v6` the IPv6 one, so
-/// that a test says which of the two it is about.
+/// Writes the names of all hosts to all hosts. `n1` is the IPv4 address and `n1-v6` the IPv6 address, so that a test
+/// chooses the family explicitly.
 pub(super) fn write_all(place: &Place, record: &Record) -> Result<()> {
     let mut lines = vec!["127.0.0.1 localhost".to_owned(), "::1 localhost".to_owned()];
     for (name, ip) in &record.hosts {
@@ -39,7 +39,7 @@ fn write(file: &Path, lines: &[String]) -> Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read?,
     };
-    // Renamed into place: a program never reads half a file.
+    // Rename into place, so that no reader sees a partial file.
     let unfinished = file.with_extension("lab");
     fs::write(&unfinished, merged(&before, lines))?;
     Ok(fs::rename(&unfinished, file)?)
@@ -48,9 +48,9 @@ fn write(file: &Path, lines: &[String]) -> Result<()> {
 fn merged(before: &str, lines: &[String]) -> String {
     let mut text = String::new();
     for line in lines {
-        text.push_str(&format!("{line}{MARK}\n"));
+        text.push_str(&format!("{line}{MARKER}\n"));
     }
-    for line in before.lines().filter(|line| !line.ends_with(MARK)) {
+    for line in before.lines().filter(|line| !line.ends_with(MARKER)) {
         text.push_str(line);
         text.push('\n');
     }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_the_host_itself_stay() {
+    fn other_lines_are_preserved() {
         let first = merged("", &["10.77.0.11 n1".to_owned()]);
         let edited = format!("{first}10.77.0.100 added-by-product\n");
         let second = merged(&edited, &["10.77.0.12 n2".to_owned()]);

@@ -1,7 +1,6 @@
-//! The lab's network: one namespace with a bridge (the switch), one namespace and cable per host.
+//! The lab's network: one namespace with a bridge (the switch), and one namespace and veth pair (the cable) per host.
 //!
-//! Peers are cut off on the switch, not in the host: what the product itself does with a host's own
-//! firewall then neither undoes a cut nor is disturbed by it.
+//! Partitions are made on the switch, so they do not interact with what quorate does to a host's own firewall.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -31,7 +30,7 @@ table bridge lab {
 }
 ";
 
-/// The lab's one IPv4 network; the last number of an address also ends the IPv6 one.
+/// Checks that the address is a host address in the lab's IPv4 network.
 pub(super) fn check_address(ip: Ipv4Addr) -> Result<()> {
     let [a, b, c, d] = ip.octets();
     ensure!(
@@ -48,7 +47,7 @@ pub(super) fn ipv6_of(ip: Ipv4Addr) -> Ipv6Addr {
     Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, digits)
 }
 
-/// Makes the switch unless it is there.
+/// Creates the switch unless it exists.
 pub(super) fn make_switch(place: &Place) -> Result<()> {
     let switch = place.scoped(SWITCH);
     if exists(&switch)? {
@@ -57,7 +56,7 @@ pub(super) fn make_switch(place: &Place) -> Result<()> {
     ip(["netns", "add", &switch])?;
     let in_switch = |args: &[&str]| ip_in(&switch, args);
     in_switch(&["link", "set", "lo", "up"])?;
-    // Without a querier on the network, snooping could lose the multicasts IPv6 finds its neighbours by.
+    // Without a querier, snooping could drop the multicasts of IPv6 neighbour discovery.
     in_switch(&[
         "link",
         "add",
@@ -77,15 +76,14 @@ pub(super) fn make_switch(place: &Place) -> Result<()> {
         "nodad",
     ])?;
     in_switch(&["link", "set", BRIDGE, "up"])?;
-    nft(place, CUTS).context("cannot prepare the cutting off of peers")
+    nft(place, CUTS).context("cannot install the switch's partition rules")
 }
 
-/// Gives a host a fresh network namespace with one cable to the switch (still out), as a machine has after
-/// power-on.
+/// Gives a host a fresh network namespace and a cable to the switch, whose link is still down.
 pub(super) fn plug(place: &Place, name: &str, address: Ipv4Addr) -> Result<()> {
     let (switch, netns, cable) = (place.scoped(SWITCH), place.scoped(name), cable(name));
     let [_, _, _, last] = address.octets();
-    // The same after each boot: peers' neighbour tables stay right.
+    // A fixed MAC address keeps the peers' neighbour tables valid across boots.
     let mac = format!("02:77:00:00:00:{last:02x}");
     ip(["netns", "add", &netns])?;
     #[rustfmt::skip]
@@ -102,7 +100,7 @@ pub(super) fn plug(place: &Place, name: &str, address: Ipv4Addr) -> Result<()> {
     in_host(&["-6", "route", "add", "default", "via", GATEWAY6])
 }
 
-/// Takes cable and namespace away, with all connections, routes and firewall rules in it.
+/// Deletes the cable and the namespace, with its connections, routes and firewall rules.
 pub(super) fn unplug(place: &Place, name: &str) -> Result<()> {
     let (switch, netns, cable) = (place.scoped(SWITCH), place.scoped(name), cable(name));
     if exists(&switch)? && ip_in(&switch, &["link", "show", "dev", &cable]).is_ok() {
@@ -114,17 +112,17 @@ pub(super) fn unplug(place: &Place, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// The cable of a host, in or out.
+/// Sets a host's link up or down.
 pub(super) fn set_link(place: &Place, name: &str, up: bool) -> Result<()> {
     let state = if up { "up" } else { "down" };
     let switch = place.scoped(SWITCH);
     ip_in(&switch, &["link", "set", "dev", &cable(name), state])
 }
 
-/// Drops all that goes from one host to another; `blocked == false` lets it through again.
+/// Blocks or unblocks traffic from one host to another.
 pub(super) fn set_blocked(place: &Place, from: &str, to: &str, blocked: bool) -> Result<()> {
     let pair = format!("{{ \"{}\" . \"{}\" }}", cable(from), cable(to));
-    // Added first in any case: deleting what is not there would be an error.
+    // Always add the element first, because deleting a missing one is an error.
     let mut rules = format!("add element bridge lab cuts {pair}\n");
     if !blocked {
         rules.push_str(&format!("delete element bridge lab cuts {pair}\n"));
@@ -147,7 +145,7 @@ pub(super) fn run_on_switch(place: &Place, args: &[&str]) -> Result<String> {
     machine::run("ip", ["netns", "exec", &switch].iter().chain(args))
 }
 
-/// Runs on a thread of its own, as a thread's network is for life.
+/// Runs `work` on a new thread in the switch's namespace, so that the caller's namespace is unchanged.
 pub(super) fn on_switch<T: Send>(place: &Place, work: impl FnOnce() -> T + Send) -> Result<T> {
     let path = netns_path(place, SWITCH);
     let namespace = File::open(&path).with_context(|| format!("cannot open {path}"))?;
@@ -212,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn only_addresses_of_the_lab_are_taken() {
+    fn only_lab_addresses_are_accepted() {
         check_address(Ipv4Addr::new(10, 77, 0, 2)).unwrap();
         assert!(check_address(GATEWAY).is_err());
         assert!(check_address(Ipv4Addr::new(10, 78, 0, 2)).is_err());

@@ -1,4 +1,4 @@
-//! The lab as a whole: clean at the start, gone at the end.
+//! Opens a lab, creates its hosts, and removes them on drop.
 
 use std::fs::{self, File};
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,7 +16,7 @@ use super::shared::{Shared, lock as locked};
 use super::sweep::sweep;
 use super::{base, cgroups, journals, lock, network};
 
-/// The lab. Holds a lock, so that two tests do not disturb each other; hosts go with it.
+/// A lab. It holds a lock so that tests do not disturb each other, and removes its hosts on drop.
 pub struct Lab {
     shared: Arc<Shared>,
     hosts: Mutex<Vec<Host>>,
@@ -29,12 +29,12 @@ impl Lab {
     /// This machine's address on the lab's network.
     pub const GATEWAY: std::net::Ipv4Addr = super::network::GATEWAY;
 
-    /// A lab without hosts, and no other on the machine. Waits for tests that use one, and removes what dead ones left.
+    /// Opens an empty lab with exclusive use of the machine. Waits for other tests, and removes what crashed runs left.
     pub fn open() -> Result<Self> {
         Self::open_on(Debian::Bookworm)
     }
 
-    /// The same, with hosts of this release.
+    /// Like [`Self::open`], with hosts of this release.
     pub fn open_on(release: Debian) -> Result<Self> {
         let place = Place::from_env()?;
         let mut locks = Vec::new();
@@ -45,9 +45,10 @@ impl Lab {
         Self::with(place, release, locks)
     }
 
-    /// The same, but another test may have one beside it: for those that wait most of the time, and of which nothing has to be quick.
+    /// Like [`Self::open`], but another test may run at the same time. For tests that are mostly idle and have no tight
+    /// time limits.
     pub fn open_beside() -> Result<Self> {
-        // Hosts that are kept are looked for in the first place.
+        // `lab sh` and `lab list` look for kept hosts only in the first lab.
         if Place::keep() {
             return Self::open();
         }
@@ -65,7 +66,7 @@ impl Lab {
         Self::with(place, Debian::Bookworm, vec![lock])
     }
 
-    /// One of several that a single command keeps busy.
+    /// Opens one of several labs that a single command runs in parallel.
     pub fn open_numbered(number: usize) -> Result<Self> {
         let place = Place::from_env()?.numbered(number)?;
         let lock = lock::prepare(&place)?;
@@ -91,7 +92,7 @@ impl Lab {
         Ok(())
     }
 
-    /// The hosts there are, to look at without the lock while somebody else uses the lab.
+    /// The existing hosts. Takes no lock, so it works while the lab is in use.
     pub fn look() -> Result<Vec<Host>> {
         let place = Place::from_env()?;
         let shared = Shared::new(place, PathBuf::new())?;
@@ -102,7 +103,7 @@ impl Lab {
         let base = base::prepare(release)?;
         let making = lock::shared_resource(&place, &place.home().join("machine"))?;
         cgroups::prepare_machine().context("cannot prepare the machine's cgroups")?;
-        network::make_switch(&place).context("cannot make the lab's network")?;
+        network::make_switch(&place).context("cannot create the lab's network")?;
         drop(making);
         let shared = Arc::new(Shared::new(place, base)?);
         let hosts = shared.existing();
@@ -132,7 +133,7 @@ impl Lab {
         self.add(&wanted)
     }
 
-    /// A name all hosts resolve to these addresses: a load balancer's, say. Replaces what it was.
+    /// Makes all hosts resolve `name` to these addresses, replacing any earlier ones.
     pub fn alias(&self, name: &str, addresses: &[IpAddr]) -> Result<()> {
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
         ensure!(
@@ -145,7 +146,7 @@ impl Lab {
         })
     }
 
-    /// Shows a folder of the machine, read-only, in every host booted from now on.
+    /// Mounts a directory of the machine read-only in every host that boots from now on.
     pub fn share(&self, local: &Path, inside: &Path) -> Result<()> {
         let local =
             fs::canonicalize(local).with_context(|| format!("cannot share {}", local.display()))?;
@@ -169,31 +170,31 @@ impl Lab {
         network::run_on_switch(&self.shared.place, args)
     }
 
-    /// Does something on the lab's network, beside the hosts. Sockets that it makes stay there, as do threads that it starts.
+    /// Runs `work` in the lab's network. The sockets and threads that it creates stay in that network.
     pub fn beside_hosts<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
         network::on_switch(&self.shared.place, work)
     }
 
-    /// Every host there is.
+    /// All hosts that still exist.
     pub fn all(&self) -> Vec<Host> {
         let hosts = locked(&self.hosts);
         let there = |host: &&Host| self.shared.has(host.name());
         hosts.iter().filter(there).cloned().collect()
     }
 
-    /// Lets the hosts live on after this process.
+    /// Keeps the hosts running after this process exits.
     pub fn keep(&mut self) {
         self.keep = true;
     }
 
     fn only(&self, wanted: &[(&str, Option<Ipv4Addr>)]) -> Result<Host> {
         let mut hosts = self.add(wanted)?;
-        hosts.pop().context("no host was made")
+        hosts.pop().context("no host was created")
     }
 
     fn add(&self, wanted: &[(&str, Option<Ipv4Addr>)]) -> Result<Vec<Host>> {
         let mut hosts = Vec::new();
-        // All disks first: at their first boot hosts then know every name already.
+        // Create all disks first, so that every host knows all names at its first boot.
         self.shared.change(|record| {
             for (name, ip) in wanted {
                 let ip = record.add(name, *ip)?;
@@ -226,7 +227,7 @@ impl Drop for Lab {
         if self.keep {
             return;
         }
-        // A test that returns an error does not panic, so saved whatever the outcome.
+        // Always save them, because a test that returns an error does not panic.
         if let Err(error) = journals::save(&self.shared.place, &self.all()) {
             eprintln!("lab: cannot save the hosts' journals: {error:#}");
         }

@@ -1,4 +1,4 @@
-//! Where a lab lives on the machine: its folder, and the names made from it.
+//! A lab's directory on the machine, and the paths and names derived from it.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 const DEFAULT_DIR: &str = "/var/lib/quorate-lab";
-/// Of the second lab, below the first one's.
+/// The second lab's directory, inside the first one's.
 const BESIDE: &str = "beside";
-/// Names an interface `v-NAME`, and Linux allows 15 bytes.
+/// A host's interface is named `v-NAME`, and Linux allows 15 bytes.
 const LONGEST_NAME: usize = 12;
 
-/// The folder of a lab. Two folders are two labs that do not disturb each other.
+/// The directory layout of a lab. Labs in different directories are independent.
 #[derive(Clone, Debug)]
 pub struct Place {
     dir: PathBuf,
-    /// Where caches and journals are, which labs side by side share.
+    /// The directory of the caches and journals, which parallel labs share.
     home: PathBuf,
     tag: String,
 }
@@ -29,7 +29,7 @@ impl Place {
 
     pub fn at(dir: &Path) -> Result<Self> {
         let text = dir.to_str().context("the lab folder is not UTF-8")?;
-        // Both separate the options of an overlay mount.
+        // These characters are separators in overlay mount options.
         if !dir.is_absolute() || text.contains([',', ':', '\\']) {
             bail!("the lab folder must be an absolute path without , : or \\: {text}");
         }
@@ -40,12 +40,12 @@ impl Place {
         })
     }
 
-    /// Of a second lab, with the same caches.
+    /// The layout of a second lab, with the same caches.
     pub(super) fn beside(&self) -> Result<Self> {
         self.below(BESIDE)
     }
 
-    /// Likewise, of one of many.
+    /// The layout of one of several parallel labs, with the same caches.
     pub(super) fn numbered(&self, number: usize) -> Result<Self> {
         self.below(&format!("{BESIDE}-{number}"))
     }
@@ -61,7 +61,7 @@ impl Place {
         &self.dir
     }
 
-    /// The base root, packages, and what hosts have left to read.
+    /// Contains the base root, packages and saved journals.
     pub(super) fn home(&self) -> &Path {
         &self.home
     }
@@ -88,7 +88,7 @@ impl Place {
         self.host_dir(name).join("console.log")
     }
 
-    /// Where the journals of a test's hosts stay when the hosts are gone.
+    /// The directory in which a test's journals are saved.
     pub(super) fn journals_dir(&self, test: &str) -> PathBuf {
         self.home
             .join("journals")
@@ -128,7 +128,7 @@ pub(super) fn check_name(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// FNV-1a: names caches, guards nothing.
+/// FNV-1a. It only names caches, and is not cryptographic.
 pub(super) fn digest(parts: &[&str]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for byte in parts.iter().flat_map(|part| part.bytes().chain([0])) {
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn labs_side_by_side_share_caches_and_nothing_else() {
+    fn parallel_labs_share_only_caches_and_journals() {
         let one = Place::at(Path::new("/var/lib/one")).unwrap();
         let two = one.beside().unwrap();
         assert_ne!(one.scoped("n1"), two.scoped("n1"));

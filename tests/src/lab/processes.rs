@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// One process for as long as it lives: its number alone may be given to another later.
+/// Identifies a process by PID and start time, because PIDs are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
     pub pid: i32,
@@ -28,7 +28,7 @@ impl Process {
         (!stat.dead).then_some(Self { pid, started })
     }
 
-    /// A zombie is dead: all that is left of it is a number to be collected.
+    /// A zombie counts as dead.
     pub(super) fn alive(self) -> bool {
         Self::of(self.pid) == Some(self)
     }
@@ -109,7 +109,7 @@ mod tests {
     use std::process::{Command, id};
 
     #[test]
-    fn this_process_lives_and_a_killed_one_does_not() {
+    fn a_killed_process_is_not_alive() {
         assert!(Process::of(id() as i32).unwrap().alive());
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let process = Process::of(child.id() as i32).unwrap();
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn first_in_a_namespace_of_its_own_only() {
+    fn recognizes_pid_1_of_a_nested_namespace() {
         assert!(is_first_in_namespace("Name:\tx\nNSpid:\t4711\t1\n"));
         assert!(!is_first_in_namespace("NSpid:\t1\n"));
         assert!(!is_first_in_namespace("NSpid:\t4711\t17\n"));

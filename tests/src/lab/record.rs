@@ -1,4 +1,4 @@
-//! What a lab holds, on disk, so that another process can find the hosts of this one.
+//! The lab's hosts and aliases, stored on disk so that other processes can find them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +24,7 @@ impl Record {
         let file = place.record_file();
         match fs::read(&file) {
             Ok(bytes) => serde_json::from_slice(&bytes)
-                .with_context(|| format!("cannot understand {}", file.display())),
+                .with_context(|| format!("cannot parse {}", file.display())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error).with_context(|| format!("cannot read {}", file.display())),
         }

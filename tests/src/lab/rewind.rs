@@ -1,4 +1,4 @@
-//! A disk as it was before: a test begins again where it began, without making its hosts anew.
+//! Saves and restores a host's disk, so that a test can start over without creating new hosts.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::machine;
 const SAVED: &str = "saved";
 
 impl Host {
-    /// Keeps a copy of what the disk of a host that is off holds; not of containerd's and kubelet's folders.
+    /// Saves the disk of a powered-off host, except containerd's and the kubelet's directories.
     pub fn save_disk(&self) -> Result<()> {
         let save = || -> Result<()> {
             ensure!(!self.running(), "it is running");
@@ -23,12 +23,12 @@ impl Host {
         save().with_context(|| format!("{self}: cannot save its disk"))
     }
 
-    /// Gives a host that is off the disk that was saved.
+    /// Restores the saved disk of a powered-off host.
     pub fn rewind_disk(&self) -> Result<()> {
         let rewind = || -> Result<()> {
             ensure!(!self.running(), "it is running");
             umount2(&self.disk(), MntFlags::MNT_DETACH)?;
-            // Not to be changed below a mount, so both are made anew.
+            // overlayfs layers must not change while mounted, so both are recreated after the unmount.
             let (upper, work) = (self.dir().join(UPPER), self.dir().join(WORK));
             remove(&upper)?;
             remove(&work)?;
@@ -47,7 +47,7 @@ fn remove(folder: &Path) -> Result<()> {
     }
 }
 
-/// With overlayfs's own marks: deleted files and the like.
+/// Preserves overlayfs metadata, such as whiteouts.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let words = ["-a", "--reflink=auto", "--"].map(Path::new);
     machine::run("cp", words.into_iter().chain([from, to])).map(drop)

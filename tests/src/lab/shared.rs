@@ -1,4 +1,4 @@
-//! What hosts need of their lab.
+//! The state that a lab shares with its hosts.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -11,7 +11,6 @@ use super::names;
 use super::place::Place;
 use super::record::Record;
 
-/// What hosts need of their lab.
 pub(super) struct Shared {
     pub place: Place,
     pub base: PathBuf,
@@ -36,10 +35,10 @@ impl Shared {
         record.hosts.iter().map(host).collect()
     }
 
-    /// Changes what the lab holds, and tells it to every host.
+    /// Changes the lab's record, saves it and updates every host's /etc/hosts.
     pub(super) fn change(&self, change: impl FnOnce(&mut Record) -> Result<()>) -> Result<()> {
         let mut record = lock(&self.record);
-        // Saved even if it failed half way, so that a later run finds what was begun.
+        // Save even after a partial failure, so that a later run can clean up.
         let changed = change(&mut record);
         record.save(&self.place)?;
         changed?;
@@ -55,7 +54,7 @@ impl Shared {
     }
 }
 
-/// A panic elsewhere leaves these values whole, and hosts must still be removed after it.
+/// Ignores poisoning: the values stay consistent, and hosts must still be removed after a panic.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

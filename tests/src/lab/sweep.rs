@@ -13,13 +13,13 @@ use super::place::Place;
 use super::processes::{Process, init_of, supervisors_below};
 use super::wait::eventually;
 
-/// Leaves nothing of any host of the lab. Caches (base root, packages) stay.
+/// Removes all of the lab's hosts. Caches (base root, packages) are kept.
 pub(super) fn sweep(place: &Place) -> Result<()> {
     let hosts = place.hosts_dir();
     let mut cgroups = Vec::new();
     for entry in fs::read_dir(&hosts).into_iter().flatten() {
         let listed = Cgroups::listed(&entry?.path().join("cgroups"))?;
-        // The frozen cannot die. An error says that these cgroups are gone.
+        // Frozen processes cannot be killed. An error means that these cgroups are gone.
         drop(listed.freeze(false));
         cgroups.push(listed);
     }
@@ -42,7 +42,7 @@ pub(super) fn sweep(place: &Place) -> Result<()> {
 pub(super) fn stop(supervisor: Process) -> Result<()> {
     let init = init_of(supervisor);
     if let Some(init) = init {
-        // With PID 1 the kernel kills every process of its namespace at once.
+        // Killing PID 1 makes the kernel kill every process in its namespace.
         init.kill()?;
     } else {
         supervisor.kill()?;
@@ -56,7 +56,7 @@ pub(super) fn stop(supervisor: Process) -> Result<()> {
     Ok(())
 }
 
-/// Kills what lives in a dead host's cgroups: commands that were on their way into it.
+/// Kills the processes left in a dead host's cgroups, which are commands that were just entering it.
 pub(super) fn stop_strays(cgroups: &Cgroups) -> Result<()> {
     for pid in cgroups.processes() {
         if let Some(process) = Process::of(pid) {

@@ -1,4 +1,4 @@
-//! Waiting for something to be seen, never for time to pass.
+//! Polls for a condition with a timeout.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,18 +7,18 @@ use anyhow::{Result, bail};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// Tests say what a machine needs that does little else. The one that runs them may be building, or running other tests, meanwhile.
+/// Timeouts in tests assume an idle machine. This factor allows for builds or other tests running at the same time.
 const BUSY: u32 = 2;
 
-/// How long to wait for what takes up to that time.
+/// The time to wait for something that takes up to `time` on an idle machine.
 pub fn patience(time: Duration) -> Duration {
     time * BUSY
 }
 
-/// Looks again and again until `observe` returns `Some`, and hands that back.
+/// Polls until `observe` returns `Some`, and returns that value.
 ///
-/// An `Err` from `observe` counts as "not yet": what a cluster answers while it changes is often an
-/// error. The last one is part of the failure message, so a broken observation shows itself.
+/// An `Err` counts as "not yet", because a changing cluster often returns errors. The timeout message includes the last
+/// error, which reveals a broken check.
 pub fn eventually<T>(
     timeout: Duration,
     what: &str,
@@ -27,18 +27,18 @@ pub fn eventually<T>(
     let timeout = patience(timeout);
     let start = Instant::now();
     let mut pause = FIRST_PAUSE;
-    let mut looks = 0_u32;
+    let mut attempts = 0_u32;
     loop {
-        looks += 1;
+        attempts += 1;
         let last = match observe() {
             Ok(Some(seen)) => return Ok(seen),
-            Ok(None) => "not seen".to_owned(),
+            Ok(None) => "condition not met".to_owned(),
             Err(error) => format!("{error:#}"),
         };
         let waited = start.elapsed();
         if waited >= timeout {
             bail!(
-                "gave up after {:.1} s waiting for {what} (looked {looks} times; last look: {last})",
+                "timed out after {:.1} s waiting for {what} ({attempts} attempts; last result: {last})",
                 waited.as_secs_f64()
             );
         }
@@ -53,14 +53,14 @@ mod tests {
     use anyhow::anyhow;
 
     #[test]
-    fn hands_back_what_was_seen_in_the_end() {
-        let mut looks = 0;
-        let seen = eventually(Duration::from_secs(5), "the third look", || {
-            looks += 1;
-            match looks {
+    fn returns_the_first_value_observed() {
+        let mut attempts = 0;
+        let seen = eventually(Duration::from_secs(5), "the third attempt", || {
+            attempts += 1;
+            match attempts {
                 1 => Ok(None),
                 2 => Err(anyhow!("not ready")),
-                _ => Ok(Some(looks)),
+                _ => Ok(Some(attempts)),
             }
         });
         assert_eq!(seen.unwrap(), 3);

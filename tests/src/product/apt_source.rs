@@ -1,4 +1,4 @@
-//! A signed apt repository on the lab's network, as a site without Debian's mirrors has one.
+//! A signed apt repository on the lab's network, like that of a site without access to Debian's mirrors.
 
 use crate::lab::Lab;
 use anyhow::{Context, Result, ensure};
@@ -12,19 +12,19 @@ use tempfile::TempDir;
 
 const SUITE: &str = "lab";
 
-/// Where a repository has its parts.
+/// The paths within a repository.
 struct Layout {
-    /// What its URI ends with.
+    /// The suffix of the repository's URI.
     at: &'static str,
-    /// The folder of its signed file, from there.
+    /// The directory of the Release file, relative to the URI.
     release: &'static str,
-    /// The list of packages, from that folder.
+    /// The Packages file, relative to that directory.
     lists: &'static str,
-    /// A line of the signed file.
+    /// The Components line of the Release file.
     components: &'static str,
 }
 
-/// As Debian's own is, with the suite `lab` and the component `main`.
+/// Debian's layout, with the suite `lab` and the component `main`.
 const SUITES: Layout = Layout {
     at: "",
     release: "dists/lab",
@@ -32,7 +32,7 @@ const SUITES: Layout = Layout {
     components: "Components: main\n",
 };
 
-/// As pkgs.k8s.io has it: one list of all versions, below a path with colons.
+/// The layout of pkgs.k8s.io: one list of all versions, under a path with colons.
 const FLAT: Layout = Layout {
     at: "/core:/stable:/v1/deb/",
     release: "",
@@ -53,7 +53,7 @@ impl AptSource {
         Self::laid_out(lab, debs, &SUITES)
     }
 
-    /// The same with the suite `/`.
+    /// Serves a flat repository, whose suite is `/`.
     pub fn serve_flat(lab: &Lab, debs: &Path) -> Result<Self> {
         Self::laid_out(lab, debs, &FLAT)
     }
@@ -68,7 +68,7 @@ impl AptSource {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let root = root.clone();
-                // A client that goes away asks again.
+                // Errors are ignored, because apt retries.
                 std::thread::spawn(move || answer(stream, &root));
             }
         });
@@ -80,7 +80,7 @@ impl AptSource {
     }
 }
 
-/// A key that signs nothing here.
+/// A key that has signed no repository.
 pub fn another_key() -> Result<String> {
     let folder = tempfile::tempdir()?;
     make_key(&folder.path().join("gpg"))
@@ -92,7 +92,7 @@ fn lay_out(root: &Path, debs: &Path, layout: &Layout) -> Result<PathBuf> {
     let pool = base.join("pool");
     fs::create_dir_all(&pool)?;
     for (number, entry) in fs::read_dir(debs)?.enumerate() {
-        // Versions hold signs that mean something in a URI.
+        // Number the files, because versions contain characters that are special in a URI.
         fs::copy(entry?.path(), pool.join(format!("{number}.deb")))?;
     }
     let mut scan = Command::new("dpkg-scanpackages");
@@ -114,14 +114,14 @@ fn lay_out(root: &Path, debs: &Path, layout: &Layout) -> Result<PathBuf> {
     Ok(release)
 }
 
-/// Returns the key.
+/// Signs the release, and returns the public key.
 fn sign(home: &Path, release: &Path) -> Result<String> {
     let key = make_key(home)?;
     let signed = release.join("InRelease");
     let mut sign = gpg(home);
     sign.arg("--output").arg(&signed).arg("--clearsign");
     output(sign.arg(release.join("Release")))?;
-    // Its agent would outlive the folder.
+    // gpg-agent would outlive the directory.
     output(
         Command::new("gpgconf")
             .arg("--homedir")
@@ -161,7 +161,7 @@ pub(super) fn output(command: &mut Command) -> Result<Vec<u8>> {
 
 fn answer(mut stream: TcpStream, root: &Path) -> Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
-    let request = lines.next().context("nothing was asked")??;
+    let request = lines.next().context("empty request")??;
     for line in lines {
         if line?.is_empty() {
             break;

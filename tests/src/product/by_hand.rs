@@ -1,4 +1,4 @@
-//! A machine that an administrator prepared for kubeadm, without quorate: what it makes must serve those too.
+//! Prepares a machine for kubeadm without quorate, to test that such machines can join quorate's clusters.
 
 use super::kubernetes;
 use crate::lab::Host;

@@ -1,4 +1,4 @@
-//! Moving a cluster's endpoint by the command line, and what that says about it.
+//! Runs and inspects endpoint rotations through the command line.
 
 use super::Fleet;
 use super::load::Target;
@@ -7,17 +7,17 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// A stage of a rotation on two cores, which restarts kubelets one after the other.
+/// The limit for one stage on two cores, which restarts kubelets one at a time.
 const STAGE: Duration = Duration::from_secs(240);
-/// A command of the coordinator's that starts an operation, after the machines have looked through a load balancer that does not answer.
+/// The limit for a command that starts an operation, including probes of an unresponsive load balancer.
 const COMMAND: Duration = Duration::from_secs(90);
-/// What the command ends with when a safety rule says no.
+/// The exit code of a command that a safety rule refuses.
 const REFUSED: i32 = 5;
-/// Longer than any test: it ends when the test says so.
+/// A soak longer than any test, so that only `endpoint drop` ends it.
 pub const HELD: &str = "30m";
 pub const STAGES: [&str; 5] = ["accept", "switch", "soak", "drop", "retire"];
 
-/// Also of a cluster that is not in line, for which the command ends with 3.
+/// The output of `endpoint show`. Exit code 3, for a stale reference, is accepted.
 pub fn show(fleet: &Fleet, cluster: &str) -> Result<Value> {
     let words = ["endpoint", "show", cluster, "-o", "json"];
     let output = fleet.quorate_output(&words, COMMAND)?;
@@ -30,19 +30,22 @@ pub fn show(fleet: &Fleet, cluster: &str) -> Result<Value> {
     serde_json::from_str(&output.stdout).with_context(|| format!("not JSON: {}", output.stdout))
 }
 
-/// Begins, and returns the operation.
+/// Starts a rotation, and returns the operation's ID.
 pub fn begin(fleet: &Fleet, cluster: &str, to: &Target, soak: &str) -> Result<String> {
-    begun(fleet, ask(fleet, cluster, to, soak, &[])?)
+    begun(fleet, request_rotation(fleet, cluster, to, soak, &[])?)
 }
 
-/// The same, to a load balancer of somebody else's.
+/// Starts a rotation to an external load balancer.
 pub fn begin_external(fleet: &Fleet, cluster: &str, to: &Target, soak: &str) -> Result<String> {
-    begun(fleet, ask(fleet, cluster, to, soak, &["--external"])?)
+    begun(
+        fleet,
+        request_rotation(fleet, cluster, to, soak, &["--external"])?,
+    )
 }
 
-/// It must be refused by a rule; returns what it says.
+/// Requests a rotation that a safety rule must refuse, and returns the output.
 pub fn refused_external(fleet: &Fleet, cluster: &str, to: &Target) -> Result<String> {
-    let output = ask(fleet, cluster, to, HELD, &["--external"])?;
+    let output = request_rotation(fleet, cluster, to, HELD, &["--external"])?;
     let said = format!("{}{}", output.stdout, output.stderr);
     ensure!(
         output.status == REFUSED,
@@ -52,7 +55,13 @@ pub fn refused_external(fleet: &Fleet, cluster: &str, to: &Target) -> Result<Str
     Ok(said)
 }
 
-fn ask(fleet: &Fleet, cluster: &str, to: &Target, soak: &str, more: &[&str]) -> Result<Output> {
+fn request_rotation(
+    fleet: &Fleet,
+    cluster: &str,
+    to: &Target,
+    soak: &str,
+    more: &[&str],
+) -> Result<Output> {
     let to = to.to_string();
     let mut words = vec!["endpoint", "rotate", "--cluster", cluster, &to];
     words.extend(["--soak", soak, "--yes", "--no-wait"]);
@@ -73,7 +82,8 @@ fn begun(fleet: &Fleet, output: Output) -> Result<String> {
     Ok(id.context("no operation")?.to_owned())
 }
 
-/// Rolls back, drops: what ends a rotation. Waits for the end, unless the words say otherwise.
+/// Runs an `endpoint` subcommand such as `rollback` or `drop`. It waits for the operation unless `words` has
+/// `--no-wait`.
 pub fn change(fleet: &Fleet, cluster: &str, words: &[&str]) -> Result<()> {
     let mut command = vec!["endpoint"];
     command.extend(words);
@@ -90,7 +100,7 @@ pub fn change(fleet: &Fleet, cluster: &str, words: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Follows an operation to its good end.
+/// Waits until the operation succeeds.
 pub fn finish(fleet: &Fleet, operation: &str) -> Result<()> {
     let output = fleet.quorate_output(&["operation", "watch", operation], STAGE)?;
     ensure!(
@@ -104,14 +114,14 @@ pub fn finish(fleet: &Fleet, operation: &str) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the rotation is in this stage or a later one, and says in which.
+/// Waits until the rotation is in this stage or a later one, and returns the stage.
 pub fn reached(fleet: &Fleet, cluster: &str, stage: &str) -> Result<String> {
     let wanted = rank(stage)?;
     let begun = Instant::now();
     let seen = eventually(STAGE, &format!("the stage {stage}"), || {
         let shown = show(fleet, cluster)?;
         let Some(now) = shown["rotation"]["stage"].as_str() else {
-            bail!("no rotation is under way");
+            bail!("no rotation is in progress");
         };
         Ok((rank(now)? >= wanted).then(|| now.to_owned()))
     });
@@ -123,9 +133,9 @@ pub fn reached(fleet: &Fleet, cluster: &str, stage: &str) -> Result<String> {
     Ok(seen)
 }
 
-/// Waits until a rollback is over, or soaks on its way back: then whether it does.
+/// Waits until a rollback has finished (false) or is in its soak stage (true).
 pub fn rolled_back_or_soaks(fleet: &Fleet, cluster: &str) -> Result<bool> {
-    let seen = eventually(STAGE, "the way back", || {
+    let seen = eventually(STAGE, "the rollback", || {
         let rotation = show(fleet, cluster)?["rotation"].take();
         if rotation.is_null() {
             return Ok(Some(false));
@@ -142,42 +152,48 @@ fn rank(stage: &str) -> Result<usize> {
     at.with_context(|| format!("no stage {stage:?}"))
 }
 
-/// Everything that quorate keeps holds this endpoint, no rotation is under way, and every member has the names it needs.
+/// Checks that no rotation is in progress, every managed reference points to this endpoint, and every member has the
+/// SANs that it needs.
 pub fn in_line(shown: &Value, endpoint: &Target) -> Result<()> {
-    ensure!(shown["rotation"].is_null(), "a rotation: {shown:#}");
+    ensure!(
+        shown["rotation"].is_null(),
+        "a rotation is in progress: {shown:#}"
+    );
     let (host, port) = (&shown["endpoint"]["host"], &shown["endpoint"]["port"]);
     ensure!(
         *host == endpoint.host && *port == endpoint.port,
         "the endpoint is {host}:{port}, not {endpoint}"
     );
-    let carriers = shown["carriers"].as_array().context("no carriers")?;
-    let odd: Vec<&Value> = carriers
+    let references = shown["carriers"].as_array().context("no carriers")?;
+    let odd: Vec<&Value> = references
         .iter()
-        // What is outside is nothing that quorate changes.
+        // quorate does not manage references in the state "outside".
         .filter(|one| {
             !["in-line", "local", "outside"]
                 .iter()
                 .any(|state| one["state"] == *state)
         })
         .collect();
-    ensure!(odd.is_empty(), "not in line: {odd:?}");
+    ensure!(odd.is_empty(), "stale endpoint references: {odd:?}");
     let members = shown["members"].as_array().context("no members")?;
     ensure!(!members.is_empty(), "no members: {shown:#}");
     for member in members {
         let none_missing = member["missing"].as_array().is_none_or(Vec::is_empty);
         ensure!(
             member["known"] == true && none_missing,
-            "names of a member: {member}"
+            "unknown or missing SANs: {member}"
         );
     }
     Ok(())
 }
 
-/// Waits until it is: agents report what they hold every few seconds.
+/// Waits until [`in_line`] passes. Agents report every few seconds.
 pub fn wait_in_line(fleet: &Fleet, cluster: &str, endpoint: &Target) -> Result<()> {
-    eventually(Duration::from_secs(60), "all to be in line", || {
-        in_line(&show(fleet, cluster)?, endpoint).map(Some)
-    })
+    eventually(
+        Duration::from_secs(60),
+        "all endpoint references to be current",
+        || in_line(&show(fleet, cluster)?, endpoint).map(Some),
+    )
 }
 
 #[cfg(test)]
@@ -198,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_be_out_of_line() {
+    fn each_kind_of_mismatch_is_detected() {
         let target = Target {
             host: "10.77.0.20".into(),
             port: 2379,

@@ -1,4 +1,4 @@
-//! etcd as its own tool sees it: what tests believe, apart from what the product reports.
+//! Reads and writes etcd with etcdctl, independently of what quorate reports.
 
 use crate::lab::Host;
 use anyhow::{Context, Result, ensure};
@@ -9,7 +9,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PKI: &str = "/etc/quorate/etcd/pki";
 const OWN: &str = "https://127.0.0.1:2379";
-/// Where kubeadm has it listen in a cluster of IPv6 addresses, and on the other loopback address not.
+/// In an IPv6 cluster, kubeadm makes etcd listen on this loopback address only.
 const OWN6: &str = "https://[::1]:2379";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub fn etcdctl(host: &Host, endpoint: Option<&str>, arguments: &[&str]) -> Resul
         &cert,
         "--key",
         &key,
-        // By itself it gives up after two seconds, which one handshake may take on a machine that is busy.
+        // The default of two seconds may not be enough for a handshake on a busy machine.
         "--dial-timeout",
         "5s",
         "--command-timeout",
@@ -54,21 +54,22 @@ pub fn etcdctl(host: &Host, endpoint: Option<&str>, arguments: &[&str]) -> Resul
     Ok(output.stdout)
 }
 
-/// As if its database had reached its quota: etcd takes no writes until the alarm is disarmed. etcdctl only disarms.
+/// Raises the NOSPACE alarm, so that etcd rejects writes until it is disarmed. Uses the HTTP API, because etcdctl can
+/// only disarm.
 pub fn run_out_of_space(host: &Host) -> Result<()> {
     let status = etcdctl(host, None, &["endpoint", "status", "-w", "json"])?;
     let status: Value = serde_json::from_str(&status).context("endpoint status")?;
     let member = status[0]["Status"]["header"]["member_id"].as_u64();
     let member = member.context("a member without an id")?;
-    // 64 bits are a string in protobuf's JSON.
-    let asked = json!({"action": "ACTIVATE", "memberID": member.to_string(), "alarm": "NOSPACE"});
-    let asked = asked.to_string();
+    // Protobuf's JSON encodes 64-bit integers as strings.
+    let request = json!({"action": "ACTIVATE", "memberID": member.to_string(), "alarm": "NOSPACE"});
+    let request = request.to_string();
     let [ca, cert, key] = credentials(host);
     let url = "https://127.0.0.1:2379/v3/maintenance/alarm";
     let trusted = [
         "curl", "-sSf", "--cacert", &ca, "--cert", &cert, "--key", &key,
     ];
-    host.ok(trusted.into_iter().chain(["--data", &asked, url]))
+    host.ok(trusted.into_iter().chain(["--data", &request, url]))
         .map(drop)
 }
 
@@ -80,10 +81,11 @@ fn own(host: &Host) -> &'static str {
     }
 }
 
-/// Of a cluster of its own, or of the one below a kubeadm control plane. Looked for from outside, as this is asked many times a second.
+/// The client credentials for either distribution. They are detected from outside the host, because this runs many
+/// times per second.
 fn credentials(host: &Host) -> [String; 3] {
     let ca = host.disk().join(PKI.trim_start_matches('/')).join("ca.crt");
-    // A link would lead to the machine's own files.
+    // Do not follow a symlink, which would resolve on the machine and not in the host.
     if ca.symlink_metadata().is_ok() {
         return ["ca.crt", "client.crt", "client.key"].map(|file| format!("{PKI}/{file}"));
     }
@@ -117,7 +119,7 @@ pub fn members(host: &Host) -> Result<Vec<Member>> {
 pub fn voters(host: &Host) -> Result<Vec<String>> {
     let members = members(host)?;
     let odd = members.iter().find(|m| m.learner || m.name.is_empty());
-    ensure!(odd.is_none(), "a member that is no started voter: {odd:?}");
+    ensure!(odd.is_none(), "a member is not a started voter: {odd:?}");
     let mut names: Vec<String> = members.into_iter().map(|m| m.name).collect();
     names.sort();
     Ok(names)

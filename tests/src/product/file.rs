@@ -10,7 +10,7 @@ pub fn etcd(name: &str, members: &[&Host], balancer: Option<&Host>) -> String {
     etcd_at(name, endpoint.as_deref(), members, &balancers)
 }
 
-/// The same at any endpoint: with load balancers that need not be it.
+/// An etcd cluster with any endpoint, which need not be one of the load balancers.
 pub fn etcd_at(
     name: &str,
     endpoint: Option<&str>,
@@ -27,17 +27,17 @@ pub fn etcd_at(
     .text()
 }
 
-/// All that the file of an etcd cluster says.
+/// The settings of an etcd cluster file.
 #[derive(Clone, Copy, Default)]
 pub struct Etcd<'a> {
     pub name: &'a str,
     pub endpoint: Option<&'a str>,
     pub members: &'a [&'a Host],
-    /// Managed ones.
+    /// The managed load balancers.
     pub balancers: &'a [&'a Host],
-    /// The load balancer is somebody else's.
+    /// Whether the load balancer is external.
     pub external: bool,
-    /// The hosts' IPv6 addresses, and no others.
+    /// Use only the hosts' IPv6 addresses.
     pub ipv6: bool,
     pub apt: Option<Apt<'a>>,
 }
@@ -53,14 +53,14 @@ pub struct Apt<'a> {
 impl Etcd<'_> {
     pub fn text(&self) -> String {
         let mut text = format!("name: {}\ndistribution: etcd\n", self.name);
-        // The disk of a machine that also builds and runs all other hosts may be slow; the cluster is to form nonetheless.
+        // The machine's disk may be slow, because it also builds and runs all other hosts.
         text.push_str("ignorePreflightErrors: [EtcdDiskLatency]\n");
         if let Some(endpoint) = self.endpoint {
-            // Quoted: an IPv6 address begins as a list does.
+            // Quoted, because YAML would read the bracket of an IPv6 address as a list.
             text.push_str(&format!("endpoint: \"{endpoint}\"\n"));
         }
         if self.external {
-            // A proof that fails is to fail soon: at the second try.
+            // Make a failing probe give up soon, at the second attempt.
             text.push_str("loadBalancer: {mode: external, proveWithin: 20s}\n");
         } else if !self.balancers.is_empty() {
             text.push_str("loadBalancer: {mode: managed}\n");

@@ -28,7 +28,7 @@ impl Fleet {
         Self::also_at(lab, nodes, None)
     }
 
-    /// The same; agents are told from the start that the coordinator may be under that node's name too.
+    /// Like [`Fleet::new`], and agents also get the node `second` as an alternative coordinator address.
     pub fn also_at(lab: Lab, nodes: &[&str], second: Option<&str>) -> Result<Self> {
         Self::start(lab, nodes, second, packages()?.clone())
     }
@@ -72,7 +72,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// More hosts, enrolled.
+    /// Creates and enrolls more hosts.
     pub fn add(&mut self, names: &[&str]) -> Result<()> {
         let hosts = self.lab.hosts(names)?;
         self.enroll_all(&hosts)?;
@@ -98,7 +98,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// As a user would: the printed line, pasted on the node.
+    /// Enrolls a host as a user would, with a new token.
     fn enroll(&self, host: &Host) -> Result<()> {
         host.install_debs(&[&self.packages.agent])?;
         let token = self.new_token(host)?;
@@ -117,12 +117,12 @@ impl Fleet {
         self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Join tokens that were used, for who looks where they have been left.
+    /// The join tokens that were used, so that a test can search for leaks.
     pub fn tokens(&self) -> Vec<String> {
         self.kept_tokens().clone()
     }
 
-    /// A host that has left a cluster, or was given up: its certificate was taken back.
+    /// Enrolls a host whose certificate was revoked, such as after its removal.
     pub fn enroll_again(&self, host: &Host) -> Result<()> {
         let token = self.new_token(host)?;
         host.ok(["quorate-agent", "enroll", "--force", &token])?;
@@ -135,7 +135,7 @@ impl Fleet {
             &format!("{node} to be connected"),
             || {
                 let nodes = self.json(&["nodes"])?;
-                // An earlier machine of the name may be listed too, as one that was revoked.
+                // A revoked machine with the same name may be listed too.
                 let connected = |one: &Value| one["name"] == node && one["connected"] == true;
                 let nodes = nodes["nodes"].as_array().context("no nodes")?;
                 Ok(nodes.iter().any(connected).then_some(()))
@@ -143,7 +143,7 @@ impl Fleet {
         )
     }
 
-    /// All but those that have left, and were revoked for it.
+    /// Waits until all nodes are connected, except revoked ones.
     pub fn wait_none_lost(&self) -> Result<()> {
         eventually(Duration::from_secs(60), "all nodes to be connected", || {
             let lost = self.json(&["nodes", "--state", "lost"])?;
@@ -153,7 +153,7 @@ impl Fleet {
         })
     }
 
-    /// Its power goes after its agent has said goodbye, for who has no need to see that silence is noticed: that takes half a minute.
+    /// Stops the agent before cutting the power, which saves the half minute that detecting a silent node takes.
     pub fn dies_with_a_word(&self, host: &Host) -> Result<()> {
         host.ok(["systemctl", "stop", "quorate-agent"])?;
         host.power_cut()
@@ -185,7 +185,7 @@ impl Fleet {
         serde_json::from_str(&text).with_context(|| format!("not JSON: {text}"))
     }
 
-    /// Also of an unhealthy cluster, for which the command ends with 3.
+    /// The cluster's status. Exit code 3, for an unhealthy cluster, is accepted.
     pub fn status(&self, cluster: &str) -> Result<Value> {
         let output = self
             .coordinator
@@ -224,7 +224,7 @@ impl Fleet {
         Ok(path)
     }
 
-    /// Applies a cluster file and waits for the end of the operation, whichever it is.
+    /// Applies a cluster file and waits for the operation, whether it succeeds or fails.
     pub fn try_apply(&self, text: &str, timeout: Duration) -> Result<Output> {
         let file = self.write_file("cluster.yaml", text)?;
         self.quorate_output(
@@ -233,7 +233,7 @@ impl Fleet {
         )
     }
 
-    /// The same, to its good end.
+    /// Applies a cluster file and waits until the operation succeeds.
     pub fn apply(&self, text: &str, timeout: Duration) -> Result<Output> {
         let output = self.try_apply(text, timeout)?;
         if !output.success() {
@@ -262,7 +262,7 @@ impl Fleet {
         text
     }
 
-    /// Waits until the cluster's health is this word.
+    /// Waits until the cluster has this health.
     pub fn wait_health(&self, cluster: &str, health: &str, timeout: Duration) -> Result<Value> {
         eventually(timeout, &format!("{cluster} to be {health}"), || {
             let status = self.status(cluster)?;

@@ -1,4 +1,4 @@
-//! A HAProxy that an administrator set up by hand, on a machine that quorate knows nothing of.
+//! An external HAProxy, configured by hand on a machine that quorate does not manage.
 
 use crate::lab::{Host, Lab};
 use anyhow::{Context, Result};
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 const CONFIG: &str = "/etc/haproxy/haproxy.cfg";
 const CERTIFICATE: &str = "/etc/haproxy/own.pem";
-/// A member that is off answers nothing at all: a client is to hear of it before it gives up by itself.
+/// A powered-off member never responds, so the connect timeout must be shorter than the clients' timeout.
 const DEFAULTS: &str = "\
 global
     maxconn 2000
@@ -22,14 +22,14 @@ pub struct Listener<'a> {
     pub port: u16,
     pub member_port: u16,
     pub members: Vec<&'a Host>,
-    /// Leaves out members that do not answer.
+    /// Whether health checks exclude unresponsive members.
     pub checks: bool,
-    /// Has a certificate of its own, and so is what clients talk to.
+    /// Whether HAProxy terminates TLS with its own certificate.
     pub terminates: bool,
 }
 
 impl<'a> Listener<'a> {
-    /// As it should be.
+    /// A correctly configured listener.
     pub fn right(port: u16, members: &[&'a Host]) -> Self {
         Listener {
             port,
@@ -63,7 +63,7 @@ impl<'a> Listener<'a> {
     }
 }
 
-/// With a certificate that it made itself.
+/// Installs HAProxy and a self-signed certificate.
 pub fn install(lab: &Lab, host: &Host) -> Result<()> {
     let debs: Vec<PathBuf> = std::fs::read_dir(lab.debs(&["haproxy"])?)?
         .map(|entry| Ok(entry?.path()))
@@ -78,12 +78,12 @@ pub fn install(lab: &Lab, host: &Host) -> Result<()> {
     host.write(CERTIFICATE, both, 0o600)
 }
 
-/// Exactly these from now on; connections of before are over.
+/// Replaces all listeners, and closes existing connections.
 pub fn serve(host: &Host, listeners: &[Listener]) -> Result<()> {
     let texts = listeners.iter().map(Listener::text);
     let config: String = std::iter::once(DEFAULTS.to_owned()).chain(texts).collect();
     host.write(CONFIG, config, 0o644)?;
-    // Ends when it listens.
+    // Returns once HAProxy listens.
     host.ok(["systemctl", "restart", "haproxy.service"])
         .map(drop)
         .with_context(|| format!("{host}: HAProxy does not start"))

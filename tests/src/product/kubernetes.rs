@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
 
-/// What a lab host needs differently from a machine of its own, in the product's ordinary settings: see the lab's notes on cgroups v1,
-/// the missing kernel configuration and the missing right to lower OOM scores.
+/// The settings that a lab host needs because it is a container: it has cgroup v1, no kernel configuration, and no
+/// right to lower OOM scores.
 const LAB_CONFIG: &str = r"
     apiVersion: kubelet.config.k8s.io/v1beta1
     kind: KubeletConfiguration
@@ -23,7 +23,7 @@ const LAB_CONFIG: &str = r"
     conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
 ";
 
-/// A user's own wishes for the control plane, merged into quorate's document of the same kind.
+/// A user's control plane settings, which are merged into quorate's document of the same kind.
 pub const USERS_CONFIG: &str = r"    ---
     apiVersion: kubeadm.k8s.io/v1beta4
     kind: ClusterConfiguration
@@ -32,7 +32,7 @@ pub const USERS_CONFIG: &str = r"    ---
       extraArgs: [{name: audit-log-maxage, value: '7'}]
 ";
 
-/// The same as documents of their own, for kubeadm itself.
+/// [`LAB_CONFIG`] as standalone documents, for plain kubeadm.
 pub fn lab_config() -> String {
     LAB_CONFIG
         .lines()
@@ -48,7 +48,7 @@ pub fn fleet(lab: Lab, nodes: &[&str]) -> Result<Fleet> {
     Ok(fleet)
 }
 
-/// For the tests' own look at etcd's members.
+/// Installs etcdctl, with which tests read the member list.
 pub fn install_etcdctl(fleet: &Fleet) -> Result<()> {
     let debs = std::fs::read_dir(fleet.lab.debs(&["etcd-client"])?)?;
     let debs: Vec<_> = debs.filter_map(|entry| Some(entry.ok()?.path())).collect();
@@ -99,7 +99,7 @@ pub fn file(
     )
 }
 
-/// The same at any endpoint: with load balancers that need not be it.
+/// A kubeadm cluster with any endpoint, which need not be one of the load balancers.
 pub fn file_at(
     fleet: &Fleet,
     name: &str,
@@ -148,7 +148,7 @@ pub fn file_at(
     Ok(text)
 }
 
-/// The same behind a load balancer of somebody else's.
+/// A kubeadm cluster behind an external load balancer.
 pub fn file_external(
     fleet: &Fleet,
     name: &str,
@@ -157,7 +157,7 @@ pub fn file_external(
     workers: &[&str],
 ) -> Result<String> {
     let text = file_at(fleet, name, Some(endpoint), members, workers, &[])?;
-    // A proof that fails is to fail soon.
+    // Make a failing probe give up soon.
     Ok(text + "loadBalancer: {mode: external, proveWithin: 60s}\n")
 }
 
@@ -169,7 +169,7 @@ fn node(host: &Host, role: &str, more: &str) -> String {
     )
 }
 
-/// kubectl with the administrator's own file on a control plane.
+/// Runs kubectl with admin.conf on a control plane.
 pub fn kubectl(host: &Host, arguments: &[&str]) -> Result<String> {
     let mut command = vec![
         "kubectl",

@@ -1,4 +1,5 @@
-//! Kubernetes' own packages, made of the folder's programs: the files, dependencies and scripts are those of upstream's.
+//! Builds Debian packages of the kit's Kubernetes binaries, with the same files, dependencies and scripts as
+//! upstream's.
 
 use super::apt_source::output;
 use crate::kit;
@@ -9,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// Upstream's, of what it packaged once.
+/// Upstream's Debian revision for the first build of a version.
 const REVISION: &str = "1.1";
-/// Of the packages that kubeadm and the kubelet depend on; they take many.
+/// The version of the packages that kubeadm and the kubelet depend on. Many versions would do.
 const OTHERS: &str = "1.33.0-1.1";
 
 const UNIT: &str = "\
@@ -28,7 +29,7 @@ RestartSec=10
 WantedBy=multi-user.target
 ";
 
-/// Comes with kubeadm. Without it the kubelet knows of no configuration.
+/// Part of the kubeadm package. Without it the kubelet has no configuration.
 const DROP_IN: &str = r#"[Service]
 Environment="KUBELET_KUBECONFIG_ARGS=--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf"
 Environment="KUBELET_CONFIG_ARGS=--config=/var/lib/kubelet/config.yaml"
@@ -53,7 +54,9 @@ pub struct Debs {
 pub fn build(folder: &Path) -> Result<Debs> {
     let version = kit::version(folder)?;
     let version = version.trim_start_matches('v');
-    let (minor, _) = version.rsplit_once('.').context("a version in parts")?;
+    let (minor, _) = version
+        .rsplit_once('.')
+        .context("the version has no patch number")?;
     let debs = Debs {
         folder: tempfile::tempdir()?,
         version: format!("{version}-{REVISION}"),
@@ -61,7 +64,7 @@ pub fn build(folder: &Path) -> Result<Debs> {
     let out = debs.folder.path();
     for name in ["kubeadm", "kubelet", "kubectl"] {
         let package = Package::new(name)?;
-        // A source holds all versions. Whoever takes the latest gets an empty one here.
+        // A real source has many versions. Add an empty newer one, so that installing the latest fails the test.
         package.build(&format!("{minor}.999-{REVISION}"), "", out)?;
         let program = format!("usr/bin/{name}");
         package.copy(&folder.join("bin").join(name), &program)?;
@@ -77,7 +80,7 @@ pub fn build(folder: &Path) -> Result<Debs> {
     Ok(debs)
 }
 
-/// Returns what it depends on.
+/// Adds kubeadm's files, and returns its dependencies.
 fn kubeadm(package: &Package) -> Result<&'static str> {
     let drop_in = "usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf";
     package.write(drop_in, DROP_IN, 0o644)?;
@@ -86,7 +89,7 @@ fn kubeadm(package: &Package) -> Result<&'static str> {
 
 fn kubelet(package: &Package) -> Result<&'static str> {
     package.write("usr/lib/systemd/system/kubelet.service", UNIT, 0o644)?;
-    // These keep folders that would be empty.
+    // These files keep otherwise empty directories.
     package.write("var/lib/kubelet/.kubelet-keep", "", 0o644)?;
     package.write("etc/kubernetes/manifests/.kubelet-keep", "", 0o644)?;
     package.write("etc/default/kubelet", "KUBELET_EXTRA_ARGS=\n", 0o644)?;
@@ -95,14 +98,14 @@ fn kubelet(package: &Package) -> Result<&'static str> {
     Ok("iptables (>= 1.4.21), kubernetes-cni (>= 1.2.0), mount, util-linux")
 }
 
-/// The folder has no crictl, and nothing here calls it.
+/// A stub, because the kit has no crictl and nothing calls it.
 fn cri_tools(out: &Path) -> Result<()> {
     let package = Package::new("cri-tools")?;
     package.write("usr/bin/crictl", "#!/bin/sh\nexit 1\n", 0o755)?;
     package.build(OTHERS, "", out)
 }
 
-/// Debian's plugins, in upstream's place.
+/// Packages Debian's CNI plugins at upstream's path.
 fn kubernetes_cni(folder: &Path, out: &Path) -> Result<()> {
     const DEBIANS: &str = "containernetworking-plugins_";
     let debs = fs::read_dir(folder.join("debs")).context("debs")?;
@@ -135,25 +138,25 @@ impl Package {
         Ok(Package { name, folder })
     }
 
-    /// Below the folder, which is closed to others: the root of a host must not be.
+    /// A subdirectory, because the temporary directory's mode 0700 must not become that of a host's root.
     fn root(&self) -> PathBuf {
         self.folder.path().join("root")
     }
 
-    fn place(&self, path: &str) -> Result<PathBuf> {
+    fn prepare_path(&self, path: &str) -> Result<PathBuf> {
         let file = self.root().join(path);
         fs::create_dir_all(file.parent().context("no folder")?)?;
         Ok(file)
     }
 
     fn write(&self, path: &str, text: &str, mode: u32) -> Result<()> {
-        let file = self.place(path)?;
+        let file = self.prepare_path(path)?;
         fs::write(&file, text)?;
         Ok(fs::set_permissions(&file, Permissions::from_mode(mode))?)
     }
 
     fn copy(&self, program: &Path, path: &str) -> Result<()> {
-        let file = self.place(path)?;
+        let file = self.prepare_path(path)?;
         fs::copy(program, &file).with_context(|| format!("cannot copy {}", program.display()))?;
         Ok(fs::set_permissions(&file, Permissions::from_mode(0o755))?)
     }
@@ -169,7 +172,7 @@ impl Package {
         );
         self.write("DEBIAN/control", &control, 0o644)?;
         let mut build = Command::new("dpkg-deb");
-        // Hardly compressed, as it goes no further than this machine.
+        // Minimal compression, because the package never leaves this machine.
         build.args(["--root-owner-group", "-Zgzip", "-z1", "--build"]);
         let file = out.join(format!("{name}_{version}.deb"));
         output(build.arg(self.root()).arg(file)).map(drop)

@@ -1,7 +1,7 @@
-//! Clients of a cluster, while its endpoint moves: requests at a steady rate through every address that is to serve, and watches that
-//! are to stay open. Each handshake proves the certificate against the cluster's authority, under the name that was dialled.
+//! A client load for a cluster: requests at a steady rate through every given address, and watches that must stay open.
+//! Each handshake verifies the certificate against the cluster's CA and the dialled name.
 //!
-//! It runs in this process, but on the lab's network.
+//! It runs in this process, on the lab's network.
 
 mod access;
 mod call;
@@ -28,17 +28,17 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
 
-/// Requests a second, through all addresses together. Half of them begin with a handshake. A few times as many keep a small machine busy
-/// by themselves, and whatever clients are to be spared takes longer there.
+/// Requests per second across all addresses. Half of them start with a handshake. A few times more would saturate a
+/// small machine and slow down the operation under test.
 pub const RATE: u32 = 100;
-/// The same, where clients are to meet a moment that so few may miss.
+/// A higher rate, for tests that must hit a short window.
 pub const DENSE: u32 = 500;
-/// Often enough that requests are spread out, seldom enough that timers cost nothing.
+/// Ticks per second: enough to spread the requests, and few enough that timers are cheap.
 const TICKS: u32 = 50;
-/// Far more than a machine with two cores has open at this rate. One that is busy with other things and cannot keep up is asked less:
-/// with more requests in the queue they would wait until they count as failed, though nobody has lost any.
+/// The limit on requests in flight, far above what two cores need at this rate. An overloaded machine skips requests,
+/// because queued ones would time out and count as failures of the cluster.
 const IN_FLIGHT: usize = 200;
-/// Through each address.
+/// Watches per address.
 const WATCHES: usize = 4;
 
 pub struct Load {
@@ -51,29 +51,29 @@ pub struct Load {
 struct Shared {
     access: Access,
     tally: Arc<Tally>,
-    ways: Mutex<Vec<Way>>,
-    /// Requests a second.
+    routes: Mutex<Vec<Route>>,
+    /// Requests per second.
     rate: AtomicU32,
-    /// One request in so many begins with a handshake.
+    /// One in this many requests starts with a handshake.
     fresh: AtomicUsize,
-    /// Each request under way holds the one that was here when it was sent.
+    /// Each request in flight holds a clone of the value that was here when it was sent.
     sent: Mutex<Arc<()>>,
 }
 
 /// An address in use.
 #[derive(Clone)]
-struct Way {
+struct Route {
     caller: Arc<Caller>,
     watches: Vec<AbortHandle>,
 }
 
 impl Load {
-    /// Begins through these addresses, and returns once each has answered and its watches are open.
+    /// Starts the load through these addresses. Returns once each has responded and its watches are open.
     pub fn start(lab: &Lab, access: Access, targets: &[Target]) -> Result<Self> {
         let shared = Arc::new(Shared {
             access,
             tally: Arc::default(),
-            ways: Mutex::default(),
+            routes: Mutex::default(),
             rate: AtomicU32::new(RATE),
             fresh: AtomicUsize::new(2),
             sent: Mutex::default(),
@@ -103,7 +103,7 @@ impl Load {
         Ok(load)
     }
 
-    /// From now on through this address too.
+    /// Adds an address.
     pub fn through(&self, target: &Target) -> Result<()> {
         let caller = Arc::new(Caller::new(
             &self.shared.access,
@@ -124,21 +124,23 @@ impl Load {
                 .spawn(watching::hold(Arc::clone(&caller), watch));
             watches.push(task.abort_handle());
         }
-        self.shared.ways().push(Way { caller, watches });
+        self.shared.routes().push(Route { caller, watches });
         Ok(())
     }
 
-    /// No longer through this address: a client that has been told about the new one.
+    /// Stops using an address, like a client that was reconfigured.
     pub fn not_through(&self, target: &Target) -> Result<()> {
-        let mut ways = self.shared.ways();
-        let at = ways.iter().position(|way| way.caller.target() == target);
-        let way = ways.remove(at.with_context(|| format!("nothing goes through {target}"))?);
-        way.watches.iter().for_each(AbortHandle::abort);
+        let mut routes = self.shared.routes();
+        let at = routes
+            .iter()
+            .position(|route| route.caller.target() == target);
+        let route = routes.remove(at.with_context(|| format!("{target} is not in use"))?);
+        route.watches.iter().for_each(AbortHandle::abort);
         Ok(())
     }
 
-    /// Meanwhile, more kept connections through this address carry one request after the other: a server that ends is likely to have
-    /// one under way.
+    /// While `meanwhile` runs, sends back-to-back requests through this address on extra connections, so that a server
+    /// that stops is likely to have one in flight.
     pub fn without_pause<T>(
         &self,
         target: &Target,
@@ -146,12 +148,12 @@ impl Load {
     ) -> Result<T> {
         let tally = Arc::clone(&self.shared.tally);
         let caller = Arc::new(Caller::new(&self.shared.access, target, tally)?);
-        let goes_on = Arc::new(());
+        let running = Arc::new(());
         for _ in 0..call::KEPT {
-            let (caller, goes_on) = (Arc::clone(&caller), Arc::downgrade(&goes_on));
+            let (caller, running) = (Arc::clone(&caller), Arc::downgrade(&running));
             let sent = Arc::clone(&self.shared.sent());
             self.runtime()?.spawn(async move {
-                for turn in (0..).take_while(|_| goes_on.strong_count() > 0) {
+                for turn in (0..).take_while(|_| running.strong_count() > 0) {
                     caller.call(false, turn).await;
                 }
                 drop(sent);
@@ -160,12 +162,12 @@ impl Load {
         meanwhile()
     }
 
-    /// So many requests a second from now on, instead of [`RATE`].
+    /// Sets the requests per second. The default is [`RATE`].
     pub fn at_rate(&self, rate: u32) {
         self.shared.rate.store(rate, Ordering::Relaxed);
     }
 
-    /// One request in so many begins with a handshake from now on, instead of every other.
+    /// Starts one in this many requests with a handshake. The default is every other.
     pub fn handshake_every(&self, requests: NonZeroUsize) {
         self.shared.fresh.store(requests.get(), Ordering::Relaxed);
     }
@@ -174,8 +176,8 @@ impl Load {
         self.shared.tally.counts()
     }
 
-    /// Waits until so many more requests have been answered, and all that were sent before: whatever was just done has been seen by
-    /// clients, and a request that was lost then is counted.
+    /// Waits until `more` further requests have succeeded and all earlier ones have finished. Any request lost by a
+    /// preceding action is then counted.
     pub fn answered(&self, more: u64, timeout: Duration) -> Result<()> {
         let before = self.counts().ok;
         crate::lab::eventually(timeout, &format!("{more} more answers"), || {
@@ -187,19 +189,19 @@ impl Load {
         })
     }
 
-    /// Ends all of it; requests under way are waited for.
+    /// Stops the load, after waiting for the requests in flight.
     pub fn finish(mut self) -> Result<Counts> {
         drop(self.stop.take());
         if let Some(driver) = self.driver.take() {
             driver.join().map_err(|_| anyhow!("the load panicked"))?;
         }
-        for way in self.shared.ways().drain(..) {
-            way.watches.iter().for_each(AbortHandle::abort);
+        for route in self.shared.routes().drain(..) {
+            route.watches.iter().for_each(AbortHandle::abort);
         }
         Ok(self.counts())
     }
 
-    /// On a thread of the runtime: the calling one is on the machine's network.
+    /// Runs `work` on a runtime thread, because the calling thread is not on the lab's network.
     fn on_the_lab<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -223,8 +225,8 @@ impl Drop for Load {
 }
 
 impl Shared {
-    fn ways(&self) -> MutexGuard<'_, Vec<Way>> {
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner)
+    fn routes(&self) -> MutexGuard<'_, Vec<Route>> {
+        self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn sent(&self) -> MutexGuard<'_, Arc<()>> {
@@ -232,11 +234,11 @@ impl Shared {
     }
 }
 
-/// Round and round: the addresses in turn, each now with a handshake and now without.
+/// Sends requests to the addresses in turn, with and without a new handshake.
 async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
     let room = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / TICKS);
-    // A machine that was busy elsewhere is not to be hit by all that it missed.
+    // Do not send a burst after the machine was busy.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let begun = Instant::now();
     let mut number = 0_usize;
@@ -248,9 +250,9 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
         shared.tally.lasted(begun.elapsed());
         for _ in 0..shared.rate.load(Ordering::Relaxed) / TICKS {
             let callers: Vec<_> = shared
-                .ways()
+                .routes()
                 .iter()
-                .map(|way| Arc::clone(&way.caller))
+                .map(|route| Arc::clone(&route.caller))
                 .collect();
             let Some(caller) = callers.get(number % callers.len().max(1)) else {
                 break;
@@ -269,20 +271,20 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
             number += 1;
         }
     }
-    // All permits: nothing is under way any more. A call has a deadline of its own.
+    // Holding all permits means that nothing is in flight. Each call has its own timeout.
     let all = u32::try_from(IN_FLIGHT).unwrap_or(u32::MAX);
     drop(room.acquire_many(all).await);
 }
 
-/// What a rotation promises: nobody noticed.
+/// Checks that no request failed and no watch ended.
 pub fn unharmed(counts: &Counts, at_least: u64) -> Result<()> {
     ensure!(
         counts.failed == 0 && counts.watches_ended == 0,
-        "clients noticed: {counts}"
+        "clients saw failures: {counts}"
     );
     ensure!(
         counts.ok >= at_least,
-        "too few requests to mean anything: {counts}"
+        "too few requests for a meaningful result: {counts}"
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Watches etcd's member list beside everything else that goes on, and remembers the worst that it saw.
+//! Polls etcd's member list in the background, and records violated invariants.
 
 use super::etcd;
 use crate::lab::Host;
@@ -8,49 +8,50 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A look starts a program on a host, and the observer is not to eat the machine. A learner starts and catches up for longer.
+/// Each poll starts a process on a host, so polling is limited. A learner takes longer than this to start and catch up.
 const PAUSE: Duration = Duration::from_millis(150);
-/// Etcd's list changes once in this time at most, as the product waits for five stable seconds before an addition: two changes between
-/// two looks that are closer were two at once. Only a ghost's removal is followed at once by the next addition, as it moved no vote.
+/// The member list changes at most once in this time, because quorate waits for five stable seconds before an addition.
+/// Two changes between closer polls were concurrent. The exception is the removal of a stale learner, which changes no
+/// vote and may be followed by an addition immediately.
 const ONE_CHANGE: Duration = Duration::from_secs(1);
 
 pub struct Observer {
     stop: Arc<AtomicBool>,
-    looks: Arc<AtomicUsize>,
-    wrong: Arc<Mutex<Vec<String>>>,
+    reads: Arc<AtomicUsize>,
+    violations: Arc<Mutex<Vec<String>>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Observer {
-    /// Looks through whichever of these hosts answers.
+    /// Polls whichever of these hosts responds.
     pub fn start(hosts: Vec<Host>) -> Self {
         Observer::with(move || hosts.iter().find_map(|host| etcd::members(host).ok()))
     }
 
-    pub fn with(mut look: impl FnMut() -> Option<Vec<etcd::Member>> + Send + 'static) -> Self {
-        let (stop, looks, wrong) = (Arc::default(), Arc::default(), Arc::default());
+    pub fn with(mut read: impl FnMut() -> Option<Vec<etcd::Member>> + Send + 'static) -> Self {
+        let (stop, reads, violations) = (Arc::default(), Arc::default(), Arc::default());
         let mut observer = Observer {
             stop,
-            looks,
-            wrong,
+            reads,
+            violations,
             thread: None,
         };
-        let (stop, looks, wrong) = (
+        let (stop, reads, violations) = (
             observer.stop.clone(),
-            observer.looks.clone(),
-            observer.wrong.clone(),
+            observer.reads.clone(),
+            observer.violations.clone(),
         );
         observer.thread = Some(std::thread::spawn(move || {
             let mut before: Option<(Instant, Vec<etcd::Member>)> = None;
             while !stop.load(Ordering::Relaxed) {
                 let asked = Instant::now();
-                if let Some(members) = look() {
-                    looks.fetch_add(1, Ordering::Relaxed);
+                if let Some(members) = read() {
+                    reads.fetch_add(1, Ordering::Relaxed);
                     let close = |at: &Instant| at.elapsed() < ONE_CHANGE;
                     let last = before.as_ref().filter(|(at, _)| close(at));
-                    let hasty = last.and_then(|(_, last)| two_at_once(last, &members));
-                    if let Some(what) = violation(&members).or(hasty) {
-                        wrong
+                    let concurrent = last.and_then(|(_, last)| two_at_once(last, &members));
+                    if let Some(what) = violation(&members).or(concurrent) {
+                        violations
                             .lock()
                             .unwrap_or_else(PoisonError::into_inner)
                             .push(what);
@@ -63,18 +64,18 @@ impl Observer {
         observer
     }
 
-    /// How often it saw a list, and what broke an invariant.
+    /// Returns the number of lists that were read, and the violations.
     pub fn finish(mut self) -> (usize, Vec<String>) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
-        let wrong = self
-            .wrong
+        let violations = self
+            .violations
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
-        (self.looks.load(Ordering::Relaxed), wrong)
+        (self.reads.load(Ordering::Relaxed), violations)
     }
 }
 
@@ -95,7 +96,7 @@ fn violation(members: &[etcd::Member]) -> Option<String> {
         .then(|| format!("{learners} learners, {unstarted} unstarted voters: {members:?}"))
 }
 
-/// More than one member that came, went, or began to vote, unless one learner took another's place.
+/// Reports if more than one member was added, removed or promoted, unless a learner replaced a stale one.
 fn two_at_once(before: &[etcd::Member], after: &[etcd::Member]) -> Option<String> {
     let known = |list: &[etcd::Member], one: &etcd::Member| {
         list.iter()
@@ -106,13 +107,13 @@ fn two_at_once(before: &[etcd::Member], after: &[etcd::Member]) -> Option<String
         new.cloned().collect()
     };
     let (gone, new) = (changed(before, after), changed(after, before));
-    let ghost_replaced = matches!(
+    let stale_replaced = matches!(
         (gone.as_slice(), new.as_slice()),
-        ([ghost], [next]) if ghost.learner && ghost.name.is_empty() && next.learner
+        ([stale], [next]) if stale.learner && stale.name.is_empty() && next.learner
     );
     let ids: BTreeSet<u64> = gone.iter().chain(&new).map(|one| one.id).collect();
-    (ids.len() > 1 && !ghost_replaced)
-        .then(|| format!("changes at once: {before:?}, then {after:?}"))
+    (ids.len() > 1 && !stale_replaced)
+        .then(|| format!("concurrent changes: {before:?}, then {after:?}"))
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ fn build() -> Result<Packages> {
     build
         .args(["--profile", "dev", "--of-tests", "yes", "--out"])
         .arg(&out);
-    // Cargo says to a test what it is part of. A Cargo below it that heard that would build everything once more.
+    // Remove the variables that Cargo sets for a test. A nested Cargo that saw them would rebuild everything.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {

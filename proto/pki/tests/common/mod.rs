@@ -1,4 +1,4 @@
-//! Authorities, certificates and a TLS handshake in memory.
+//! Fixtures: CAs, certificates and an in-memory TLS handshake.
 #![allow(
     clippy::unwrap_used,
     dead_code,

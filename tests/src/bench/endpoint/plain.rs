@@ -1,5 +1,5 @@
-//! What guides tell: make the serving certificates anew for the new address, write it wherever the old one stands, restart. On all
-//! machines at once, as a loop over ssh does.
+//! The manual procedure from common guides: reissue the serving certificates, replace the address everywhere, and
+//! restart. It runs on all machines at once, as a loop over ssh would.
 
 use super::real::{BACK, Bed};
 use crate::bench::bed::on_each;
@@ -139,7 +139,7 @@ fn replace_in_object(
     ];
     let text = kubernetes::kubectl(member, &get)?;
     let (old, new) = (from.to_string(), to.to_string());
-    ensure!(text.contains(&old), "{name} does not hold {old}: {text}");
+    ensure!(text.contains(&old), "{name} does not contain {old}: {text}");
     member.write("/root/object.json", text.replace(&old, &new), 0o600)?;
     kubernetes::kubectl(member, &["replace", "-f", "/root/object.json"]).map(drop)
 }

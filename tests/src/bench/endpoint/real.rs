@@ -1,5 +1,5 @@
-//! A real cluster of three whose endpoint moves from one load balancer to the next while clients call: by quorate, then by the plain
-//! recipe (new certificates and restarts on all at once), in one run on the same hosts.
+//! Rotates the endpoint of a real three-node cluster between load balancers under load: first with quorate, then with
+//! the manual procedure on the same hosts.
 
 use super::plain;
 use super::report::{Moved, Way};
@@ -18,23 +18,23 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const CLUSTER: &str = "bench";
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
-/// Set up by hand, for the plain recipe: quorate knows nothing of it.
+/// The unmanaged load balancer for the manual procedure.
 const BY_HAND: &str = "lb3";
 /// Packages are fetched and images imported on two cores.
 const FORM: Duration = Duration::from_secs(900);
-/// So many requests are sent in each way, at least: one that fails in ten thousand is to be seen.
+/// The minimum number of requests per method, enough to detect one failure in ten thousand.
 const REQUESTS: u64 = 10_000;
 const ANSWERED: Duration = Duration::from_secs(120);
-/// Answers before anything moves: every member was called.
+/// The number of responses before the rotation starts, enough to reach every member.
 const BEFORE: u64 = 500;
-/// What restarts comes back, or the recipe has failed.
+/// The limit for a restarted service to return.
 pub const BACK: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy)]
 pub struct Clients {
-    /// Requests a second.
+    /// Requests per second.
     pub rate: u32,
-    /// One request in so many opens a new connection.
+    /// One in this many requests opens a new connection.
     pub handshake_every: NonZeroUsize,
 }
 
@@ -96,7 +96,7 @@ impl Bed {
         hosts.collect()
     }
 
-    /// Whether this member serves under that name, and is healthy.
+    /// Whether this member is healthy and its certificate covers the name.
     pub fn serves(&self, member: &Host, name: &str) -> Result<bool> {
         let at = SocketAddr::from((member.ip(), self.port()));
         if !serves_as(&self.fleet.lab, &self.access, at, name)? {
@@ -109,7 +109,7 @@ impl Bed {
     }
 }
 
-/// Controllers and DNS of a cluster that was formed a moment ago still start, which is no part of a rotation.
+/// Waits for the controllers and DNS of a new cluster, so that their startup is not measured.
 fn has_started(member: &Host) -> Result<()> {
     eventually(FORM, "all pods to be ready", || {
         let listed = kubernetes::kubectl(member, &["get", "pods", "-A", "--no-headers"])?;
@@ -138,7 +138,7 @@ fn by_quorate(bed: &Bed, from: &Target, to: &Target) -> Result<Moved> {
     endpoint::reached(fleet, CLUSTER, "switch")?;
     load.through(to)?;
     endpoint::reached(fleet, CLUSTER, "soak")?;
-    // Clients take their time, which is what the soak is for.
+    // The soak gives clients time to move.
     enough(&load)?;
     load.not_through(from)?;
     let asked_ms = now_ms()?;
@@ -155,7 +155,7 @@ fn by_quorate(bed: &Bed, from: &Target, to: &Target) -> Result<Moved> {
     })
 }
 
-/// Hosts have this machine's clock.
+/// The hosts share this machine's clock.
 fn now_ms() -> Result<i64> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH)?;
     Ok(i64::try_from(since.as_millis())?)
@@ -227,7 +227,7 @@ fn enough(load: &Load) -> Result<()> {
     load.answered(missing.max(BEFORE), ANSWERED)
 }
 
-/// It neither helps the plain recipe nor takes back what that does.
+/// Stops quorate, so that it neither helps nor undoes the manual procedure.
 fn stop_product(fleet: &Fleet) -> Result<()> {
     let stop = |host: &Host, unit: &str| host.ok(["systemctl", "stop", unit]).map(drop);
     stop(&fleet.coordinator, "quorate-coordinator.service")?;
@@ -235,5 +235,5 @@ fn stop_product(fleet: &Fleet) -> Result<()> {
         .nodes
         .iter()
         .try_for_each(|host| stop(host, "quorate-agent.service"));
-    all.context("cannot stop the product")
+    all.context("cannot stop quorate")
 }

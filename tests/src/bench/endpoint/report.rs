@@ -1,4 +1,4 @@
-//! What was measured: tables for people, JSON for scripts.
+//! The results, as tables and as JSON.
 
 use anyhow::{Context, Result};
 use quorate_proto::v1::order::Action;
@@ -13,7 +13,7 @@ use crate::product::load::{self, Counts};
 
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// What simulated orders take.
+/// How long simulated orders take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
     Short,
@@ -48,11 +48,11 @@ impl fmt::Display for Way {
 #[derive(Clone, Debug)]
 pub struct Moved {
     pub way: Way,
-    /// Without the soak.
+    /// Excludes the soak.
     pub wall: Duration,
-    /// Of that, until clients may use the new address.
+    /// The time until clients may use the new address.
     pub before_clients_move: Duration,
-    /// As the coordinator went through them; the soak lasts until the clients have moved. None of the plain recipe.
+    /// The duration of each stage; the soak lasts until the clients have moved. Empty for the manual procedure.
     pub stages: Vec<(&'static str, Duration)>,
     pub counts: Counts,
 }
@@ -84,17 +84,17 @@ impl fmt::Display for Moved {
 pub struct Simulated {
     pub workers: usize,
     pub pace: Pace,
-    /// Of the command.
+    /// The duration of the command.
     pub wall: Duration,
     pub stages: Vec<(&'static str, Duration)>,
-    /// From the first worker's kubeconfig to the last one's.
+    /// The time from the first worker's kubeconfig update to the last.
     pub kubeconfigs: Duration,
-    /// Likewise of kube-proxy, on control planes too.
+    /// The same for kube-proxy, including on control planes.
     pub proxies: Duration,
     pub orders: u64,
-    /// The coordinator's, during the rotation.
+    /// The coordinator's CPU time during the rotation.
     pub cpu: Duration,
-    /// Its memory after it, and at most since its start.
+    /// The coordinator's memory after the rotation, and its peak since it started.
     pub resident: u64,
     pub peak: u64,
 }
@@ -103,7 +103,7 @@ impl fmt::Display for Simulated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} workers, {} orders: {:.1} s, {:.1} s of CPU, {:.0} MiB at most",
+            "{} workers, {} orders: {:.1} s, {:.1} s of CPU, {:.0} MiB peak",
             self.workers,
             self.pace,
             self.wall.as_secs_f64(),
@@ -135,7 +135,7 @@ impl Report {
         self.simulated.iter().filter(move |it| it.pace == pace)
     }
 
-    /// What each further worker costs, from the size before to this one, in milliseconds.
+    /// The cost in milliseconds of each additional worker, compared with the next smaller cluster.
     fn slope(&self, figure: &Simulated, part: fn(&Simulated) -> Duration) -> Option<f64> {
         let smaller = self
             .of(figure.pace)
@@ -196,7 +196,7 @@ impl Report {
         }
         writeln!(
             f,
-            "Three real control planes ({}), from one load balancer to the next, {} requests a second; without the soak.\n",
+            "Rotation of three real control planes ({}) between load balancers at {} requests per second, excluding the soak.\n",
             self.distribution,
             load::DENSE
         )?;
@@ -215,7 +215,7 @@ impl Report {
         writeln!(
             f,
             "Three simulated control planes, a real coordinator; \"short\": every order takes {} ms, \"real\": as on real machines\n\
-             (a worker's kubeconfigs {} ms; kube-proxy on a batch of nodes {} ms). \"+ms\": of each further worker.\n",
+             (a worker's kubeconfigs {} ms; kube-proxy on a batch of nodes {} ms). \"+ms\": per additional worker.\n",
             self.order_ms,
             real_ms(&Action::SetNodeEndpoint(SetNodeEndpoint::default())),
             real_ms(&Action::RestartKubeProxy(RestartKubeProxy::default())),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_further_worker_costs_the_difference_to_the_size_before() {
+    fn the_cost_per_worker_is_relative_to_the_next_smaller_cluster() {
         let mut report = Report::new(20);
         report.simulated.push(figure(10, Pace::Short, 2));
         report.simulated.push(figure(10, Pace::Real, 50));

@@ -1,5 +1,5 @@
-//! Three simulated control planes and many workers before a real coordinator: formed by `quorate apply`, moved by
-//! `quorate endpoint rotate`, first with orders that take next to nothing, then with orders that take what real ones take.
+//! Rotates a cluster of simulated agents with a real coordinator and CLI: first with very short orders, then with
+//! orders that take as long as real ones.
 
 use super::report::{Pace, Simulated};
 use super::trail::Trail;
@@ -12,10 +12,10 @@ use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Where the cluster moves: load balancers of the same kind as its first.
+/// The endpoints to rotate to, which are load balancers like the first.
 const NEXT: [&str; 2] = ["10.255.0.2:6443", "10.255.0.3:6443"];
 
-/// Hands over each figure as soon as there is one: the last may take minutes.
+/// Passes each figure to `take` as soon as it is known, because the last may take minutes.
 pub fn measure(
     workers: usize,
     order_ms: u64,
@@ -36,10 +36,10 @@ pub fn measure(
     Ok(())
 }
 
-/// Not what is measured.
+/// Not timed.
 fn form(fleet: &Fleet, nodes: &[Node]) -> Result<()> {
     let path = fleet.write_file("cluster.yaml", &cluster::file(nodes, 0))?;
-    let path = path.to_str().context("a folder's name is no text")?;
+    let path = path.to_str().context("the path is not UTF-8")?;
     fleet
         .coordinator
         .quorate(&["apply", "-f", path, "--yes", "--progress", "plain"])?;
@@ -98,7 +98,7 @@ fn span<'a>(
         .with_context(|| format!("no {kind} among {spans:?}"))
 }
 
-/// Of the newest operation.
+/// The stage durations of the newest operation.
 async fn stages(operator: Operator) -> Result<Vec<(&'static str, Duration)>> {
     let operation = operator.operation().await?;
     let entries = operator.audit().await?;

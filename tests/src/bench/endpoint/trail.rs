@@ -1,9 +1,9 @@
-//! When a rotation entered its stages, as the coordinator has written it down: no polling adds to that.
+//! The times at which a rotation entered its stages. They come from the audit log, so polling adds no error.
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 
-/// What the audit trail says when a stage begins; the first begins with the operation.
+/// The audit entry that starts each stage. The first stage starts with the operation.
 const STAGES: [(&str, &str); 4] = [
     ("switch", "endpoint-switch"),
     ("soak", "endpoint-soak"),
@@ -18,15 +18,15 @@ pub struct Trail {
 }
 
 impl Trail {
-    /// From the trail's entries, what and when, and from the operation's beginning and end.
+    /// Builds it from audit entries (action and time) and the operation's start and end.
     pub fn read(entries: &[(String, i64)], started_ms: i64, finished_ms: i64) -> Result<Self> {
         ensure!(finished_ms != 0, "the rotation has not ended");
         let mut entered = vec![("accept", started_ms)];
         for (stage, what) in STAGES {
             let of_this = |it: &&(String, i64)| it.0 == what && it.1 >= started_ms;
-            // The operator's word to drop is written down under the same name, before the stage.
+            // The operator's drop request has an entry of the same name, which precedes the stage.
             let entry = entries.iter().filter(of_this).max_by_key(|it| it.1);
-            let entry = entry.with_context(|| format!("no {what} in the audit trail"))?;
+            let entry = entry.with_context(|| format!("no {what} in the audit log"))?;
             entered.push((stage, entry.1));
         }
         Ok(Trail {
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn each_stage_lasts_until_the_next_and_the_last_until_the_end() {
         let entry = |what: &str, at| (format!("endpoint-{what}"), at);
-        // The newest first, with one of an earlier rotation.
+        // Newest first, including an entry of an earlier rotation.
         let entries = [
             entry("retire", 1_900),
             entry("drop", 1_700),

@@ -1,4 +1,4 @@
-//! Many small clusters before one coordinator: what they cost while nothing happens, and how quick it stays.
+//! Many small clusters on one coordinator: their idle cost and the coordinator's latency.
 
 use super::heartbeats::busy;
 use super::orders::{Asker, ORDERS};
@@ -15,16 +15,17 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-/// Of each cluster, three control planes among them.
+/// Nodes per cluster, including three control planes.
 const NODES: usize = 10;
-/// Whoever forms them: connections, and the clusters that each has under way. Most of that time is a wait for etcd to be stable.
+/// The connections that form the clusters, and the clusters in progress on each. Most of the time is spent waiting for
+/// etcd to be stable.
 const CALLERS: usize = 8;
 const AT_ONCE: usize = 32;
-/// No cluster is begun later, so that all of this is over in a minute and a half.
+/// No cluster is started later, so that this part ends within 90 seconds.
 const FORMING: Duration = Duration::from_secs(30);
-/// For one of them, beside all others.
+/// The limit for forming one cluster alongside the others.
 const FORMED: Duration = Duration::from_secs(60);
-/// Of one cluster, and of all.
+/// The numbers of status calls for one cluster, and for all clusters.
 const STATUSES: usize = 1_000;
 const LISTS: usize = 5;
 
@@ -44,14 +45,14 @@ impl Cluster {
         }
     }
 
-    /// None: it is too late to begin.
+    /// Returns None if it is too late to start.
     async fn form(
         self,
         operator: Operator,
-        places: Arc<Semaphore>,
+        permits: Arc<Semaphore>,
         begun: Instant,
     ) -> Result<Option<Self>> {
-        let _place = places.acquire_owned().await?;
+        let _permit = permits.acquire_owned().await?;
         if begun.elapsed() > FORMING {
             return Ok(None);
         }
@@ -83,12 +84,12 @@ pub fn measure(report: &mut Report, agents: usize) -> Result<()> {
     let took = fleet.block_on(ask(askers.collect()))??;
     report.times(&figures::CLUSTERS_ORDER, agents, who, took)?;
     let names = clusters.into_iter().map(|it| it.name).collect();
-    let (one, all) = fleet.block_on(look(fleet.operator.clone(), names))??;
+    let (one, all) = fleet.block_on(status_latencies(fleet.operator.clone(), names))??;
     report.times(&figures::CLUSTERS_ONE, agents, who, one)?;
     report.times(&figures::CLUSTERS_ALL, agents, who, all)
 }
 
-/// Returns those that are formed; the agents of the others are connected all the same.
+/// Returns the clusters that were formed. The agents of the others stay connected.
 fn form(fleet: &Fleet, clusters: Vec<Cluster>) -> Result<Vec<Cluster>> {
     let coordinator = &fleet.coordinator;
     let (address, access) = (coordinator.address.clone(), coordinator.access()?);
@@ -99,8 +100,8 @@ fn form(fleet: &Fleet, clusters: Vec<Cluster>) -> Result<Vec<Cluster>> {
             callers.push((operator, Arc::new(Semaphore::new(AT_ONCE))));
         }
         let (begun, mut tasks) = (Instant::now(), JoinSet::new());
-        for (cluster, (operator, places)) in clusters.into_iter().zip(callers.iter().cycle()) {
-            tasks.spawn(cluster.form(operator.clone(), Arc::clone(places), begun));
+        for (cluster, (operator, permits)) in clusters.into_iter().zip(callers.iter().cycle()) {
+            tasks.spawn(cluster.form(operator.clone(), Arc::clone(permits), begun));
         }
         let mut formed = Vec::new();
         while let Some(done) = tasks.join_next().await {
@@ -118,8 +119,11 @@ async fn ask(askers: Vec<Asker>) -> Result<Vec<Duration>> {
     Ok(took)
 }
 
-/// How long the status of one cluster takes, and that of all.
-async fn look(operator: Operator, names: Vec<String>) -> Result<(Vec<Duration>, Vec<Duration>)> {
+/// The latencies of the status of one cluster, and of all clusters.
+async fn status_latencies(
+    operator: Operator,
+    names: Vec<String>,
+) -> Result<(Vec<Duration>, Vec<Duration>)> {
     let (mut one, mut all) = (Vec::new(), Vec::new());
     for name in names.iter().cycle().take(STATUSES) {
         let asked = Instant::now();
@@ -130,7 +134,11 @@ async fn look(operator: Operator, names: Vec<String>) -> Result<(Vec<Duration>, 
         let asked = Instant::now();
         let shown = operator.statuses().await?;
         all.push(asked.elapsed());
-        ensure!(shown.len() >= names.len(), "{} are shown", shown.len());
+        ensure!(
+            shown.len() >= names.len(),
+            "the status lists only {} clusters",
+            shown.len()
+        );
     }
     Ok((one, all))
 }

@@ -1,4 +1,4 @@
-//! A thousand heartbeats a second, from sessions that do nothing else: what they cost, and what they do to an order.
+//! A thousand heartbeats per second from otherwise idle sessions: their CPU cost and their effect on order latency.
 
 use super::report::{Report, Who};
 use super::size::Scene;
@@ -24,24 +24,24 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-/// One a second of each, as nodes say them where silence has to be noticed.
+/// Each sends one heartbeat per second, as nodes do when dead-node detection is on.
 const SESSIONS: usize = 1_000;
 const EVERY: Duration = Duration::from_secs(1);
-/// Holds one heartbeat and one report of each other agent.
+/// Covers one heartbeat and one report of every other agent.
 const TIME: Duration = Duration::from_secs(HEARTBEAT_SECONDS as u64);
 const QUEUE: usize = 4;
 
-/// Without them, with them, and without them again: the others' share is taken off, and it changes with the machine.
+/// Measures before, during and after the heartbeats. The baseline is subtracted, and it drifts with the machine's load.
 pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
     let before = busy(&scene.fleet)?;
     let identities = enrol(&scene.fleet, "heart", SESSIONS)?;
-    let mut hearts = scene.fleet.block_on(begin(identities))??;
+    let mut sessions = scene.fleet.block_on(begin(identities))??;
     let beating = busy(&scene.fleet)?;
     orders::one_by_one(report, scene, &figures::ORDER_LOADED)?;
-    let ended = hearts.try_join_next();
+    let ended = sessions.try_join_next();
     ensure!(ended.is_none(), "a session has ended: {ended:?}");
-    // They end with it.
-    drop(hearts);
+    // Dropping the set ends the sessions.
+    drop(sessions);
     sleep(SETTLED);
     let rest = before.midpoint(busy(&scene.fleet)?);
     let agents = scene.agents();
@@ -50,7 +50,7 @@ pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
     report.one(&figures::HEARTBEATS, agents, Who::Quorate, share)
 }
 
-/// The coordinator's share of a core in the time to come.
+/// Measures the fraction of a core that the coordinator uses over the next `TIME`.
 pub fn busy(fleet: &Fleet) -> Result<f64> {
     let (begun, before) = (Instant::now(), fleet.coordinator.usage()?.cpu);
     sleep(TIME);
@@ -59,10 +59,10 @@ pub fn busy(fleet: &Fleet) -> Result<f64> {
 }
 
 async fn begin(identities: Vec<AgentIdentity>) -> Result<JoinSet<Result<()>>> {
-    let mut hearts = JoinSet::new();
+    let mut sessions = JoinSet::new();
     for identity in identities {
         let mut heart = Heart::open(&identity).await?;
-        hearts.spawn(async move {
+        sessions.spawn(async move {
             let mut beat = interval(EVERY);
             beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -71,7 +71,7 @@ async fn begin(identities: Vec<AgentIdentity>) -> Result<JoinSet<Result<()>>> {
             }
         });
     }
-    Ok(hearts)
+    Ok(sessions)
 }
 
 pub fn enrol(fleet: &Fleet, name: &str, count: usize) -> Result<Vec<AgentIdentity>> {
@@ -83,10 +83,10 @@ pub fn enrol(fleet: &Fleet, name: &str, count: usize) -> Result<Vec<AgentIdentit
     Ok(fleet.enrol(&(0..count).map(node).collect::<Vec<_>>())?.0)
 }
 
-/// A session that has nothing but heartbeats, each of which is answered.
+/// A session that sends only heartbeats, each of which is echoed.
 pub struct Heart {
-    say: mpsc::Sender<AgentMessage>,
-    heard: Streaming<CoordinatorMessage>,
+    sender: mpsc::Sender<AgentMessage>,
+    incoming: Streaming<CoordinatorMessage>,
     sequence: u64,
 }
 
@@ -96,32 +96,35 @@ impl Heart {
         let dialer = Dialer::new(Arc::new(Hot::new(identity.material.clone())));
         let channel = dialer.channel(endpoint).await;
         let channel = channel.map_err(|failure| anyhow!("{}", failure.problem))?;
-        let (say, said) = mpsc::channel(QUEUE);
+        let (sender, outgoing) = mpsc::channel(QUEUE);
         let hello = Hello {
             node_id: identity.node_id.clone(),
             node_name: identity.node_name.clone(),
             protocol: PROTOCOL,
             ..Hello::default()
         };
-        say.send(message(Message::Hello(hello))).await?;
+        sender.send(message(Message::Hello(hello))).await?;
         let mut client = AgentClient::new(channel);
-        let heard = client.session(ReceiverStream::new(said)).await?;
-        let mut heard = heard.into_inner();
-        heard.message().await?.context("no welcome")?;
+        let incoming = client.session(ReceiverStream::new(outgoing)).await?;
+        let mut incoming = incoming.into_inner();
+        incoming.message().await?.context("no welcome")?;
         Ok(Heart {
-            say,
-            heard,
+            sender,
+            incoming,
             sequence: 0,
         })
     }
 
-    /// How long the answer took.
+    /// Returns the round-trip time.
     pub async fn beat(&mut self) -> Result<Duration> {
         self.sequence += 1;
         let (begun, sequence, unix_ms) = (Instant::now(), self.sequence, now_ms());
         let beat = Message::Heartbeat(Heartbeat { sequence, unix_ms });
-        self.say.send(message(beat)).await?;
-        self.heard.message().await?.context("the session ended")?;
+        self.sender.send(message(beat)).await?;
+        self.incoming
+            .message()
+            .await?
+            .context("the session ended")?;
         Ok(begun.elapsed())
     }
 }

@@ -1,4 +1,4 @@
-//! Orders on their way, from the call that asks for them to the nodes. Callers and agents are one process, so one clock sees both ends.
+//! Order latency, from the API call to the node. Callers and agents share a process, so one clock measures both ends.
 
 use super::figures::{self, Figure};
 use super::report::{Report, Who};
@@ -19,7 +19,7 @@ const ONE: &str = "sign-client";
 const ALL: &str = "preflight";
 const ARRIVES: Duration = Duration::from_secs(60);
 
-/// Whoever has the cluster sign a user's certificate: in the audit trail on disk, then an order to one of its members.
+/// Has a cluster sign a user certificate, which writes an audit entry to disk and then sends an order to a member.
 #[derive(Clone)]
 pub struct Asker {
     operator: Operator,
@@ -38,7 +38,7 @@ impl Asker {
         })
     }
 
-    /// The same person, who asks another cluster.
+    /// The same client for another cluster.
     pub fn of(&self, cluster: &str, world: &Arc<World>) -> Self {
         Asker {
             cluster: cluster.to_owned(),
@@ -47,14 +47,14 @@ impl Asker {
         }
     }
 
-    /// How long the order was under way.
+    /// Returns the time from the call until the order arrived.
     pub async fn ask(&self) -> Result<Duration> {
         self.world.arrivals.take(ONE);
         let begun = Instant::now();
         self.operator.sign(&self.cluster, &self.key).await?;
-        let came = self.world.arrivals.take(ONE);
-        let came = came.first().context("signed without an order")?;
-        Ok(came.saturating_duration_since(begun))
+        let arrived = self.world.arrivals.take(ONE);
+        let arrived = arrived.first().context("signed without an order")?;
+        Ok(arrived.saturating_duration_since(begun))
     }
 
     pub async fn ask_often(&self, count: usize) -> Result<Vec<Duration>> {
@@ -74,25 +74,26 @@ pub fn one_by_one(report: &mut Report, scene: &Scene, figure: &'static Figure) -
     report.times(figure, scene.agents(), Who::Quorate, took)
 }
 
-/// Each node gets one of its own, which is on disk before: the first of a new cluster of all workers. How that goes on is not waited for.
+/// Sends each node its own persisted order, by applying a new cluster of all workers. Only the first order of each node
+/// is awaited.
 pub fn to_all(report: &mut Report, scene: &Scene) -> Result<()> {
     let (operator, world) = (scene.fleet.operator.clone(), Arc::clone(&scene.fleet.world));
     let mut nodes = scene.nodes[CONTROL_PLANES..].to_vec();
     nodes[0].role = Role::Member;
     let file = cluster::file_of("all", &nodes, 0);
-    // As the peers' clients, they have nothing to say of it yet.
+    // Like the peers' clients, the agents send no result during the measurement.
     world.take(Durations::Every(ARRIVES));
     world.arrivals.take(ALL);
     let (asked, taken, last) = scene.fleet.block_on(async move {
         let (_, asked) = operator.begin(&file).await?;
         let taken = Instant::now();
-        let came = timeout(ARRIVES, world.arrivals.all(ALL, nodes.len())).await;
-        let came = came.context("not every node got its order")?;
-        let first = came.iter().min().context("no nodes")?;
+        let arrived = timeout(ARRIVES, world.arrivals.all(ALL, nodes.len())).await;
+        let arrived = arrived.context("not every node got its order")?;
+        let first = arrived.iter().min().context("no nodes")?;
         anyhow::Ok((
             asked,
             taken.min(*first),
-            *came.iter().max().unwrap_or(first),
+            *arrived.iter().max().unwrap_or(first),
         ))
     })??;
     for (figure, from) in [

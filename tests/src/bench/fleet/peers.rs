@@ -1,8 +1,8 @@
-//! The same load on servers that a user would know, from Debian's packages: as many connections over mutual TLS, an update to one client,
-//! one to each, one to all, and the return of all after a crash. Their clients dial as our agents do, and all show the same certificate.
+//! The same load on well-known servers from Debian's packages: the same number of mutual TLS connections, an update to
+//! one client, to each and to all, and reconnection after a crash. The clients connect as quorate's agents do, but
+//! share one certificate.
 //!
-//! - [`etcd`]: a durable write, and a watch of each client; [`nats`]: subjects, which nothing makes durable;
-//! - [`client`]: one client, from its first connection on; [`pki`]: their certificates.
+//! [`etcd`] uses durable writes and watches. [`nats`] uses subjects, which are not durable.
 
 mod client;
 mod etcd;
@@ -29,38 +29,38 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-/// As many as ours.
+/// The same number as for quorate.
 const ONE_BY_ONE: usize = 1_000;
-/// The quickest counts: other work on the machine only ever adds.
+/// The fastest broadcast counts, because other work on the machine only adds time.
 const BROADCASTS: usize = 3;
-/// From the start of the process to its first answer, and for all clients to be there.
+/// The limits for the server's first response, and for all clients to connect.
 const ANSWERS: Duration = Duration::from_secs(20);
 const CONNECTED: Duration = Duration::from_secs(120);
 const ARRIVES: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(50);
 
 /// A kind of server.
 pub trait Peer: Send + Sync + Sized + 'static {
     const WHO: Who;
     /// What a client holds open.
     type Stream: Send;
-    /// Whoever makes updates.
+    /// The connection that publishes updates.
     type Writer: Send;
 
     fn new(pki: Pki, ports: [u16; 2]) -> Result<Self>;
     fn version() -> Result<String>;
-    /// The server, with all it keeps below this folder.
+    /// The server's command, with all its files in this directory.
     fn command(&self, folder: &Path) -> Result<Command>;
-    /// Connected, and sure to get every update from now on.
+    /// Connects a client, which receives every update from then on.
     fn open(&self, number: usize) -> impl Future<Output = Result<Self::Stream>> + Send;
-    /// Returns with the next update.
+    /// Waits for the next update.
     fn next(stream: &mut Self::Stream) -> impl Future<Output = Result<()>> + Send;
     fn writer(&self) -> impl Future<Output = Result<Self::Writer>> + Send;
     fn tell_one(
         writer: &mut Self::Writer,
         number: usize,
     ) -> impl Future<Output = Result<()>> + Send;
-    /// An update of its own for each, as quickly as the server takes them.
+    /// Sends a separate update to each client, as fast as the server accepts them.
     fn tell_each(
         writer: &mut Self::Writer,
         clients: usize,
@@ -77,7 +77,7 @@ pub fn measure<P: Peer>(report: &mut Report, clients: usize) -> Result<()> {
     let measured = runtime.block_on(async {
         let mut server = Server::<P>::start().await?;
         let mut crowd = Crowd::new(&server.peer, clients, theirs.handle());
-        all_there(&crowd.presence, 0, clients).await?;
+        all_connected(&crowd.presence, 0, clients).await?;
         memory(report, &server, clients).await?;
         let mut writer = server.peer.writer().await?;
         one_by_one::<P>(report, &mut crowd, &mut writer, clients).await?;
@@ -108,8 +108,8 @@ async fn one_by_one<P: Peer>(
     for turn in 0..ONE_BY_ONE {
         let begun = Instant::now();
         P::tell_one(writer, turn % clients).await?;
-        let came = crowd.updates(1).await?;
-        took.extend(came.iter().map(|at| at.saturating_duration_since(begun)));
+        let arrived = crowd.updates(1).await?;
+        took.extend(arrived.iter().map(|at| at.saturating_duration_since(begun)));
     }
     report.times(&figures::ORDER, clients, P::WHO, took)
 }
@@ -124,8 +124,8 @@ async fn to_all<P: Peer>(
     for _ in 0..BROADCASTS {
         let begun = Instant::now();
         P::tell_all(writer).await?;
-        let came = crowd.updates(clients).await?;
-        let last = came.into_iter().max().context("no clients")?;
+        let arrived = crowd.updates(clients).await?;
+        let last = arrived.into_iter().max().context("no clients")?;
         quickest = quickest.min(last.saturating_duration_since(begun));
     }
     let seconds = quickest.as_secs_f64();
@@ -140,8 +140,8 @@ async fn to_each<P: Peer>(
 ) -> Result<()> {
     let begun = Instant::now();
     P::tell_each(writer, clients).await?;
-    let came = crowd.updates(clients).await?;
-    let last = came.into_iter().max().context("no clients")?;
+    let arrived = crowd.updates(clients).await?;
+    let last = arrived.into_iter().max().context("no clients")?;
     let seconds = last.saturating_duration_since(begun).as_secs_f64();
     report.one(&figures::BROADCAST, clients, P::WHO, seconds)
 }
@@ -154,14 +154,14 @@ async fn storm<P: Peer>(
 ) -> Result<()> {
     let (begun, before) = (Instant::now(), presence.entered());
     server.crash()?;
-    all_there(presence, before, clients).await?;
+    all_connected(presence, before, clients).await?;
     let wall = begun.elapsed().as_secs_f64();
     report.one(&figures::STORM, clients, P::WHO, wall)?;
     let cpu = each(server.usage()?.cpu, clients);
     report.one(&figures::STORM_CPU, clients, P::WHO, cpu)
 }
 
-async fn all_there(presence: &Presence, before: usize, clients: usize) -> Result<()> {
+async fn all_connected(presence: &Presence, before: usize, clients: usize) -> Result<()> {
     let all = timeout(CONNECTED, presence.returned(before, clients)).await;
     let there = presence.there();
     all.with_context(|| format!("{there} of {clients} clients are connected"))
@@ -174,7 +174,7 @@ struct Server<P> {
 }
 
 impl<P: Peer> Server<P> {
-    /// Returns once it answers.
+    /// Returns once the server responds.
     async fn start() -> Result<Self> {
         let folder = on_disk()?;
         let peer = P::new(Pki::new(folder.path())?, ports::two_free()?)?;
@@ -191,12 +191,12 @@ impl<P: Peer> Server<P> {
                 "{} never answered: {error:#}",
                 P::WHO
             );
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL).await;
         }
         Ok(server)
     }
 
-    /// As by a power cut; it starts again at once.
+    /// Kills the server and restarts it immediately.
     fn crash(&mut self) -> Result<()> {
         self.process.kill()?;
         self.process.wait()?;
@@ -211,7 +211,7 @@ impl<P: Peer> Server<P> {
 
 impl<P> Drop for Server<P> {
     fn drop(&mut self) {
-        // One that has ended by itself is not there to be killed.
+        // Killing fails if the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -234,7 +234,7 @@ fn run<P: Peer>(peer: &P, folder: &Path) -> Result<Child> {
     })
 }
 
-fn said(program: &str, arguments: &[&str]) -> Result<String> {
+fn first_line(program: &str, arguments: &[&str]) -> Result<String> {
     let output = Command::new(program).args(arguments).output();
     let output = output.with_context(|| format!("cannot run {program}"))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

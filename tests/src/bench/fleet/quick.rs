@@ -1,5 +1,7 @@
-//! A small fleet against what was recorded, in ratios that hold on any machine: no seconds. `tests/run bench fleet --quick` writes the
-//! file that `recorded.json` is replaced with when one of them changes for a good reason. Recorded unoptimized, as the ordinary tests run.
+//! Compares a small fleet's costs with `recorded.json`, as ratios that hold on any machine.
+//!
+//! When a ratio changes for a good reason, replace that file with the output of `tests/run bench fleet --quick`. The
+//! values are from an unoptimized build, as the tests use.
 
 use super::orders::Asker;
 use crate::loadgen::cluster::{self, CONTROL_PLANES};
@@ -18,23 +20,23 @@ use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 const RECORDED: &str = include_str!("recorded.json");
-/// So that what a coordinator costs without agents is not counted.
+/// The baseline fleet, so that the coordinator's fixed cost is not counted.
 const FIRST: usize = 50;
 const MORE: usize = 200;
 const REDIALS: usize = 2;
 const ORDERS: usize = 200;
 const CALLS: usize = 400;
 const HANDSHAKES: usize = 200;
-/// Until buffers of handshakes are free again.
+/// Time for handshake buffers to be freed.
 const SETTLED: Duration = Duration::from_secs(1);
 const JOINED: Duration = Duration::from_secs(60);
-/// What a new ratio begins with.
+/// The tolerance of a ratio that is not recorded yet.
 const ROOM: f64 = 2.0;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Recorded {
     value: f64,
-    /// Times as much is still noise.
+    /// Up to this multiple of `value` counts as noise.
     room: f64,
 }
 
@@ -55,7 +57,7 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
     judge(&ratios)
 }
 
-/// Says what it finds, too.
+/// Measures and prints the ratios.
 pub fn measure() -> Result<Vec<Ratio>> {
     let recorded: BTreeMap<String, Recorded> = serde_json::from_str(RECORDED)?;
     let mut ratios = Vec::new();
@@ -115,11 +117,15 @@ pub fn judge(ratios: &[Ratio]) -> Result<()> {
         .filter(|it| it.now > it.most())
         .map(Ratio::to_string)
         .collect();
-    ensure!(over.is_empty(), "more than recorded: {}", over.join("; "));
+    ensure!(
+        over.is_empty(),
+        "above the recorded limit: {}",
+        over.join("; ")
+    );
     Ok(())
 }
 
-/// As `recorded.json` is written.
+/// The ratios in the format of `recorded.json`.
 fn document(ratios: &[Ratio]) -> Result<String> {
     let ratios = ratios.iter().map(|it| {
         let value = (it.now * 100.0).round() / 100.0;
@@ -183,7 +189,7 @@ fn apply(fleet: &Fleet, nodes: &[Node]) -> Result<()> {
     fleet.block_on(async move { operator.apply(&file, JOINED).await })?
 }
 
-/// The coordinator's seconds for this.
+/// The coordinator's CPU seconds during `work`.
 fn cpu(fleet: &Fleet, work: impl FnOnce() -> Result<()>) -> Result<f64> {
     let before = fleet.coordinator.usage()?.cpu;
     work()?;
@@ -191,7 +197,7 @@ fn cpu(fleet: &Fleet, work: impl FnOnce() -> Result<()>) -> Result<f64> {
     Ok(used.as_secs_f64())
 }
 
-/// Both sides of one, by the same code and with the same settings, in memory and in this thread.
+/// The CPU time of both sides of one in-memory handshake, with the coordinator's TLS settings.
 fn handshake() -> Result<Duration> {
     let now = SystemTime::now();
     let validity = Duration::from_secs(3600);
@@ -223,13 +229,13 @@ fn shake_hands(client: &Arc<ClientConfig>, server: &Arc<ServerConfig>) -> Result
     let mut client = ClientConnection::new(Arc::clone(client), "localhost".try_into()?)?;
     let mut server = ServerConnection::new(Arc::clone(server))?;
     while client.is_handshaking() || server.is_handshaking() {
-        let mut said = Vec::new();
-        client.write_tls(&mut said)?;
-        server.read_tls(&mut said.as_slice())?;
+        let mut bytes = Vec::new();
+        client.write_tls(&mut bytes)?;
+        server.read_tls(&mut bytes.as_slice())?;
         server.process_new_packets()?;
-        said.clear();
-        server.write_tls(&mut said)?;
-        client.read_tls(&mut said.as_slice())?;
+        bytes.clear();
+        server.write_tls(&mut bytes)?;
+        client.read_tls(&mut bytes.as_slice())?;
         client.process_new_packets()?;
     }
     Ok(())
@@ -249,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_is_told() {
+    fn only_ratios_above_the_limit_are_reported() {
         let ratio = |now| Ratio {
             what: "CPU of a call",
             now,

@@ -1,4 +1,4 @@
-//! What was measured: a table for people, JSON for scripts.
+//! The results, as a table and as JSON.
 
 use super::figures::{Aim, Figure};
 use super::samples::Latency;
@@ -36,7 +36,7 @@ pub enum Measured {
 }
 
 impl Measured {
-    /// What aims are about; times in milliseconds.
+    /// The value that is compared with the targets. Times are in milliseconds.
     fn decisive(self) -> f64 {
         match self {
             Measured::One(value) => value,
@@ -71,7 +71,7 @@ impl fmt::Display for Measured {
 
 struct Line {
     figure: &'static Figure,
-    /// Connected meanwhile, or joined.
+    /// The number of agents that were connected, or that joined.
     agents: usize,
     measured: BTreeMap<Who, Measured>,
 }
@@ -95,7 +95,7 @@ impl Report {
         self.versions.insert(who, version);
     }
 
-    /// Said at once, and written: also what came before an error is worth having.
+    /// Prints and writes the figure immediately, so that a later error does not lose it.
     pub fn add(
         &mut self,
         figure: &'static Figure,
@@ -109,7 +109,7 @@ impl Report {
         self.write()
     }
 
-    /// Made if it is not there, before that of a larger fleet.
+    /// Finds or inserts the line. A figure's lines are sorted by fleet size.
     fn line(&mut self, figure: &'static Figure, agents: usize) -> &mut Line {
         let of_it = |line: &Line| line.figure.key == figure.key && line.agents >= agents;
         let at = self.lines.iter().position(of_it);
@@ -125,7 +125,7 @@ impl Report {
         &mut self.lines[at]
     }
 
-    /// Aims are about the largest fleet.
+    /// Targets apply only to the largest fleet.
     fn aims(&self, line: &Line) -> &'static [Aim] {
         let larger = |it: &Line| it.figure.key == line.figure.key && it.agents > line.agents;
         match self.lines.iter().any(larger) {
@@ -144,7 +144,7 @@ impl Report {
         self.add(figure, agents, who, Measured::One(value))
     }
 
-    /// Nothing is said of what was never measured.
+    /// Adds nothing if there are no samples.
     pub fn times(
         &mut self,
         figure: &'static Figure,
@@ -185,12 +185,12 @@ impl Line {
         self.measured.get(&who).copied()
     }
 
-    /// Ours to theirs.
+    /// quorate's value divided by the peer's.
     fn ratio(&self, who: Who) -> Option<f64> {
         Some(self.of(Who::Quorate)?.decisive() / self.of(who)?.decisive())
     }
 
-    /// None: it takes a peer that was not measured.
+    /// None if the target needs a peer that was not measured.
     fn met(&self, aim: Aim) -> Option<bool> {
         let ours = self.of(Who::Quorate)?.decisive();
         match aim {
@@ -249,7 +249,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "Times are p50 / p99 / longest; ratios are ours to theirs, of p99 where there is one. What nats tells is on no disk.\n"
+            "Times are p50 / p99 / max. Ratios are quorate's value over the peer's, using p99 for times. NATS updates are not durable.\n"
         )?;
         write!(f, "{:<58}{:>7}", "", "agents")?;
         for who in Who::ALL {
@@ -281,7 +281,7 @@ fn rounded(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
 
-/// Three digits say all that two runs agree on.
+/// Runs agree on at most three digits.
 fn short(value: f64) -> String {
     match value.abs() {
         small if small < 10.0 => format!("{value:.2}"),

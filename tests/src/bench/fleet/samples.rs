@@ -1,4 +1,4 @@
-//! Many measurements of one thing.
+//! Percentiles of latency samples.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// None without a measurement.
+    /// None if there are no samples.
     pub fn of(mut samples: Vec<Duration>) -> Option<Self> {
         samples.sort_unstable();
-        // The smallest that so many hundredths do not exceed.
+        // The nearest-rank percentile.
         let at = |percent: usize| {
             let rank = (samples.len() * percent).div_ceil(100);
             samples.get(rank.saturating_sub(1)).copied()

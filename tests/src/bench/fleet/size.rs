@@ -1,4 +1,4 @@
-//! Fleets of several sizes: what their sessions cost, and what it costs to make a cluster of them.
+//! Fleets of several sizes: the cost of their sessions, and of joining them into a cluster.
 
 use super::report::{Report, Who};
 use super::{MIB, SETTLED, figures};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Thousands of joins, with orders that take no time.
 const JOINED: Duration = Duration::from_secs(180);
 
-/// A fleet that is connected, and whose control planes are a cluster. Its workers are yet to join.
+/// A connected fleet whose control planes form a cluster. Its workers have not joined yet.
 pub struct Scene {
     pub fleet: Fleet,
     pub nodes: Vec<Node>,
@@ -40,7 +40,7 @@ impl Scene {
         self.nodes.len()
     }
 
-    /// Makes the first so many nodes the cluster.
+    /// Applies a cluster of the first `nodes` nodes.
     fn apply(&self, nodes: usize) -> Result<()> {
         let file = cluster::file(&self.nodes[..nodes], 0);
         let operator = self.fleet.operator.clone();
@@ -49,7 +49,7 @@ impl Scene {
     }
 }
 
-/// Clusters of a hundredth, a tenth and half of the agents: in each a worker is to cost the same.
+/// Measures clusters with 1 %, 10 % and 50 % of the agents. The cost per worker should be the same in each.
 pub fn growth(report: &mut Report, agents: usize) -> Result<()> {
     let few = join(report, agents / 100)?;
     join(report, agents / 10)?;
@@ -57,7 +57,7 @@ pub fn growth(report: &mut Report, agents: usize) -> Result<()> {
     report.one(&figures::JOIN_GROWTH, agents / 2, Who::Quorate, many / few)
 }
 
-/// Has all workers join at once. Returns what each has cost.
+/// Joins all workers at once, and returns the CPU milliseconds per worker.
 fn join(report: &mut Report, agents: usize) -> Result<f64> {
     let scene = Scene::new(report, agents)?;
     let coordinator = &scene.fleet.coordinator;
@@ -68,12 +68,12 @@ fn join(report: &mut Report, agents: usize) -> Result<f64> {
     report.one(&figures::JOIN_WALL, agents, Who::Quorate, wall)?;
     let cpu = each(cpu, agents - CONTROL_PLANES);
     report.one(&figures::JOIN_CPU, agents, Who::Quorate, cpu)?;
-    look(report, &scene.fleet, agents)?;
+    time_queries(report, &scene.fleet, agents)?;
     Ok(cpu)
 }
 
-/// What people ask of a cluster of that size.
-fn look(report: &mut Report, fleet: &Fleet, agents: usize) -> Result<()> {
+/// Times `status` and `check` for a cluster of this size.
+fn time_queries(report: &mut Report, fleet: &Fleet, agents: usize) -> Result<()> {
     let (operator, begun) = (fleet.operator.clone(), Instant::now());
     fleet.block_on(async move { operator.statuses().await })??;
     report.one(
@@ -93,7 +93,7 @@ fn look(report: &mut Report, fleet: &Fleet, agents: usize) -> Result<()> {
     )
 }
 
-/// Milliseconds.
+/// Milliseconds per item.
 pub fn each(time: Duration, count: usize) -> f64 {
     time.as_secs_f64() * 1000.0 / count as f64
 }

@@ -1,4 +1,4 @@
-//! Clients that begin to shake hands and never go on: how soon the coordinator is rid of them, and what an order takes meanwhile.
+//! Clients that start a TLS handshake and stall: how soon the coordinator closes them, and the order latency meanwhile.
 
 use super::figures;
 use super::orders::{Asker, ORDERS};
@@ -17,11 +17,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 const CLIENTS: usize = 8_000;
-/// They come from so many addresses: what one of them may have open is bounded by itself.
+/// The clients use several source addresses, because the coordinator also limits connections per address.
 const ADDRESSES: usize = 8;
-/// One that is open for longer is taken to stay.
+/// A connection that is open for longer counts as leaked.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Between orders: enough of them, and no load of their own.
+/// The pause between orders, which gives enough samples without adding load.
 const ORDER_EVERY: Duration = Duration::from_millis(10);
 
 pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
@@ -36,7 +36,7 @@ pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
             before.push(asker.ask().await?);
             sleep(ORDER_EVERY).await;
         }
-        let clients = crowd.spawn(come(address, hello));
+        let clients = crowd.spawn(open_stalled(address, hello));
         let mut meanwhile = Vec::new();
         while !clients.is_finished() {
             meanwhile.push(asker.ask().await?);
@@ -53,30 +53,30 @@ pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
     report.one(&figures::SLOW_SHARE, agents, who, now / before)
 }
 
-/// The first words of an agent's handshake, as they cross the wire.
+/// The bytes of an agent's ClientHello.
 fn hello(material: &TlsMaterial) -> Result<Vec<u8>> {
     let mut config = client_config(material)?;
-    // Operators say that they are, and have places of their own.
+    // Without the operator ALPN protocol, which has a separate queue.
     config.alpn_protocols = vec![b"h2".to_vec()];
     let mut client = ClientConnection::new(Arc::new(config), "localhost".try_into()?)?;
-    let mut said = Vec::new();
-    client.write_tls(&mut said)?;
-    Ok(said)
+    let mut sent = Vec::new();
+    client.write_tls(&mut sent)?;
+    Ok(sent)
 }
 
-/// Returns, once all were shown out, for how long the last one of them was let stay.
-async fn come(address: SocketAddr, hello: Vec<u8>) -> Result<Duration> {
+/// Opens all connections, waits until the coordinator has closed them, and returns the longest lifetime.
+async fn open_stalled(address: SocketAddr, hello: Vec<u8>) -> Result<Duration> {
     let mut open = JoinSet::new();
     for number in 0..CLIENTS {
         let socket = TcpSocket::new_v4()?;
         let host = u8::try_from(number % ADDRESSES)? + 2;
         socket.bind((Ipv4Addr::new(127, 0, 0, host), 0).into())?;
         let mut stream = socket.connect(address).await?;
-        // They say nothing, half of it, or all.
-        let said = hello.len() * (number % 3) / 2;
-        // Fails if it was turned away already.
-        let _ = stream.write_all(&hello[..said]).await;
-        open.spawn(stay(stream));
+        // A client sends none, half or all of the ClientHello.
+        let sent = hello.len() * (number % 3) / 2;
+        // Fails if the coordinator has already closed the connection.
+        let _ = stream.write_all(&hello[..sent]).await;
+        open.spawn(time_until_closed(stream));
     }
     let mut longest = Duration::ZERO;
     while let Some(stayed) = open.join_next().await {
@@ -85,12 +85,12 @@ async fn come(address: SocketAddr, hello: Vec<u8>) -> Result<Duration> {
     Ok(longest)
 }
 
-async fn stay(mut stream: TcpStream) -> Result<Duration> {
+async fn time_until_closed(mut stream: TcpStream) -> Result<Duration> {
     let begun = Instant::now();
-    // What the coordinator says is not answered; an error is an end as well.
-    let shown_out =
+    // Discard what the coordinator sends. An error also means that the connection is closed.
+    let closed =
         async { while matches!(stream.read(&mut [0; 512]).await, Ok(read) if read > 0) {} };
-    let ended = timeout(LIMIT, shown_out).await;
+    let ended = timeout(LIMIT, closed).await;
     ended.context("a half-open handshake is left open")?;
     Ok(begun.elapsed())
 }

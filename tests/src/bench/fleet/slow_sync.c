@@ -1,4 +1,4 @@
-/* Each sync of a file takes five milliseconds more, as on a disk that others use too. */
+/* Delays each file sync by five milliseconds, as on a busy shared disk. */
 #define _GNU_SOURCE
 #include <sys/syscall.h>
 #include <time.h>

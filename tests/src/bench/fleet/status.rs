@@ -1,4 +1,5 @@
-//! What people ask, while all agents are connected: the status of a cluster, as often as it is answered, and the list of all nodes.
+//! Read calls while all agents are connected: the throughput of a cluster's status, and the latency of listing all
+//! nodes.
 
 use super::figures;
 use super::report::{Report, Who};
@@ -9,7 +10,7 @@ use anyhow::Result;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// People and scripts with a connection each, and the calls that each has under way.
+/// The number of connections, and of concurrent calls on each.
 const CALLERS: usize = 4;
 const CALLS: usize = 4;
 const TIME: Duration = Duration::from_secs(5);
@@ -18,7 +19,7 @@ const LISTS: usize = 20;
 pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
     let coordinator = &scene.fleet.coordinator;
     let (address, access) = (coordinator.address.clone(), coordinator.access()?);
-    // One thread: with more, callers and coordinator would take the cores from each other, and that would be measured.
+    // One thread, so that the callers do not compete with the coordinator for cores.
     let callers = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

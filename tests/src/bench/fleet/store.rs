@@ -1,4 +1,4 @@
-//! The coordinator's store against the disk alone, in one folder and one run; and the same where a sync takes long, as on busy disks.
+//! Compares the coordinator's store with raw disk syncs in the same directory, with normal and with slow syncs.
 
 use super::figures;
 use super::report::{Report, Who};
@@ -16,21 +16,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::task::JoinSet;
 
-/// Of each way.
+/// The duration of each measurement.
 const TIME: Duration = Duration::from_secs(2);
-/// An order's record is about as long.
+/// About the size of an order's record.
 const RECORD: usize = 512;
 const CALLERS: usize = 64;
-/// Records that are written again and again, as those of nodes are.
+/// The number of records, which are overwritten repeatedly like node records.
 const RECORDS: usize = 1_000;
 const SLOW_SYNC: &str = include_str!("slow_sync.c");
 const NO_AGENTS: usize = 0;
 
-/// Writes a second.
+/// Writes per second.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Rates {
     raw: f64,
-    /// One commit after the other.
+    /// Sequential commits.
     commits: f64,
     group: f64,
 }
@@ -55,7 +55,7 @@ pub fn measure(report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Both in one process of their own, since a library that makes syncs slow is there from the start or not at all.
+/// Measures in a child process, because the slow-sync library must be preloaded at startup.
 fn in_a_process(folder: &Path, preload: Option<&Path>) -> Result<Rates> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["bench", "commits"]).arg(folder);
@@ -76,7 +76,7 @@ pub fn commits(folder: &Path) -> Result<Rates> {
     let commits = one_by_one(&store)?;
     let group = together(&store)?;
     Ok(Rates {
-        // The machine may be quicker at one end of the run than at the other.
+        // Average both ends of the run, because the machine's speed may drift.
         raw: before.midpoint(raw(folder)?),
         commits,
         group,
@@ -129,7 +129,7 @@ fn write(turn: usize) -> Transaction {
     Transaction::new().put(Key::new(Kind::Meta, &[&number]), &"x".repeat(RECORD))
 }
 
-/// Of one core: a request read and proven, and its certificate signed.
+/// CSRs verified and signed per second on one core.
 fn certificates() -> Result<f64> {
     let now = SystemTime::now();
     let authority = Authority::create("bench", TIME * 1_000, now)?;

@@ -1,5 +1,5 @@
-//! The coordinator is killed with all agents connected, and starts again: how long until all are back, what that costs, and how the
-//! first ones fare while the others still come.
+//! Kills and restarts the coordinator with all agents connected. Measures the time and CPU until all have reconnected,
+//! and the latency for those that reconnect first.
 
 use super::figures;
 use super::heartbeats::{self, Heart};
@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Between orders, and between commands, each of which is a process: enough of them, and no load of their own.
+/// The pauses between orders and between CLI processes, which give enough samples without adding load.
 const ORDER_EVERY: Duration = Duration::from_millis(10);
 const COMMAND_EVERY: Duration = Duration::from_millis(200);
-/// Reads a little, like most of what people ask.
+/// A small read, like most user commands.
 const COMMAND: [&str; 2] = ["artifacts", "list"];
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -41,12 +41,12 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
         }
         ensure!(
             begun.elapsed() < LIMIT,
-            "{} agents are back; the coordinator's log ends with: {}",
+            "only {} agents have reconnected; the coordinator's log ends with: {}",
             fleet.presence.there(),
             fleet.coordinator.log_tail()
         );
         let asked = Instant::now();
-        // At first nobody listens.
+        // Commands fail until the coordinator listens again.
         if fleet.coordinator.quorate(&COMMAND).is_ok() {
             commands.push(asked.elapsed());
         }
@@ -62,7 +62,7 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
     report.times(&figures::STORM_HEARTBEAT, agents, who, answered)
 }
 
-/// Until the storm is over. The members of the cluster come back in it like all others, and until then nobody signs.
+/// Sends orders until all agents have reconnected. Orders fail until one of the cluster's members is back.
 async fn ask(asker: Asker, over: watch::Receiver<Option<Duration>>) -> Vec<Duration> {
     let mut took = Vec::new();
     while over.borrow().is_none() {
@@ -72,7 +72,8 @@ async fn ask(asker: Asker, over: watch::Receiver<Option<Duration>>) -> Vec<Durat
     took
 }
 
-/// Of one that is in early. The crowd's own would tell how long they wait for each other.
+/// Times the heartbeats of a separate agent that reconnects early. Those of the fleet would measure the load
+/// generator's own queueing.
 async fn beat(
     identity: AgentIdentity,
     over: watch::Receiver<Option<Duration>>,

@@ -1,4 +1,4 @@
-//! Everything that comes and goes before one coordinator, again and again.
+//! The soak test's workload: repeated operations, orders, reconnects, enrollments and revocations.
 
 use crate::bench::fleet::orders::Asker;
 use crate::loadgen::cluster::{self, CONTROL_PLANES};
@@ -10,23 +10,23 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// One in so many agents is part of the cluster; the others wait for one.
+/// One in this many agents is in the cluster.
 const JOINED: usize = 10;
-/// The administrator's connection: less than the coordinator allows.
+/// The lifetime of the administrator's connection, which is below the coordinator's limit.
 const DIALED_FOR: Duration = Duration::from_secs(30 * 60);
-/// Of a change of the cluster.
+/// The limit for one `apply`.
 const APPLIED: Duration = Duration::from_secs(60);
-/// In one turn: users' certificates, each an order and a line in the audit trail.
+/// User certificates per turn. Each is an order and an audit entry.
 const SIGNED: usize = 50;
-/// Sessions that end and begin again in one turn: one in so many.
+/// One in this many sessions reconnects in each turn.
 const REDIALS: usize = 20;
-/// A machine comes once in so many turns, and goes for good when there are as many. What is kept of each for a month would otherwise be
-/// all that grows.
-const PASSING: usize = 10;
+/// A machine enrolls once in this many turns, and is revoked once there are this many. A higher rate would dominate the
+/// growth, because each machine's records are kept for a month.
+const TRANSIENT: usize = 10;
 
 pub struct Life {
     fleet: Fleet,
-    /// The cluster's first.
+    /// The cluster's nodes come first.
     nodes: Vec<Node>,
     joined: usize,
     asker: Asker,
@@ -36,7 +36,7 @@ pub struct Life {
 }
 
 impl Life {
-    /// With an audit trail that is full: it would grow for an hour.
+    /// Fills the audit log first, which would otherwise grow for an hour.
     pub fn begin(agents: usize) -> Result<Self> {
         let nodes = cluster::nodes(agents - CONTROL_PLANES);
         let fleet = Fleet::new(&nodes, Durations::AT_ONCE)?;
@@ -65,14 +65,14 @@ impl Life {
             self.asker = Asker::new(&self.fleet)?;
             self.dialed = Instant::now();
         }
-        // Another label of one node: an operation with an order.
+        // Change one node's label, which causes an operation with one order.
         self.apply()?;
         self.sign(SIGNED)?;
         let some = self.nodes.iter().skip(self.turns % REDIALS);
         let some = some.step_by(REDIALS).map(|node| node.name.as_str());
         self.fleet.redial(some)?;
-        match self.turns.is_multiple_of(PASSING) {
-            true => self.come_and_go(),
+        match self.turns.is_multiple_of(TRANSIENT) {
+            true => self.enroll_and_revoke(),
             false => Ok(()),
         }
     }
@@ -90,12 +90,12 @@ impl Life {
         self.fleet.block_on(signed)?.map(drop)
     }
 
-    fn come_and_go(&mut self) -> Result<()> {
+    fn enroll_and_revoke(&mut self) -> Result<()> {
         let mut new = self.nodes[self.nodes.len() - 1].clone();
         new.name = format!("passing{}", self.turns);
         self.fleet.add(std::slice::from_ref(&new))?;
         self.passing.push_back(new.name);
-        if self.passing.len() <= PASSING {
+        if self.passing.len() <= TRANSIENT {
             return Ok(());
         }
         let Some(old) = self.passing.pop_front() else {
@@ -112,11 +112,11 @@ impl fmt::Display for Life {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} operations, {} orders, {} sessions ended and begun, {} machines came",
+            "{} operations, {} orders, {} reconnects, {} enrollments",
             self.turns,
             self.turns * (SIGNED + 1),
             self.turns * self.nodes.len() / REDIALS,
-            self.turns / PASSING
+            self.turns / TRANSIENT
         )
     }
 }

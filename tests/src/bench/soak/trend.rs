@@ -1,11 +1,11 @@
-//! Whether a row of samples grows.
+//! Detects growth in a series of samples.
 
 use std::fmt;
 
-/// Fewer say nothing.
-const FEWEST: usize = 9;
+/// Fewer samples are not meaningful.
+const MIN_SAMPLES: usize = 9;
 
-/// In the first third, and in the last one: the middle sample of each, which no single peak moves.
+/// The medians of the first and the last third, which a single peak does not affect.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Trend {
     early: f64,
@@ -14,23 +14,23 @@ pub struct Trend {
 
 impl Trend {
     pub fn of(samples: &[f64]) -> Option<Self> {
-        if samples.len() < FEWEST {
+        if samples.len() < MIN_SAMPLES {
             return None;
         }
         let third = samples.len() / 3;
         Some(Trend {
-            early: middle(&samples[..third]),
-            late: middle(&samples[samples.len() - third..]),
+            early: median(&samples[..third]),
+            late: median(&samples[samples.len() - third..]),
         })
     }
 
-    /// Of the early value.
+    /// The growth as a fraction of the early value.
     pub fn growth(&self) -> f64 {
         self.late / self.early - 1.0
     }
 }
 
-fn middle(samples: &[f64]) -> f64 {
+fn median(samples: &[f64]) -> f64 {
     let mut sorted = samples.to_vec();
     sorted.sort_by(f64::total_cmp);
     sorted[sorted.len() / 2]

@@ -1,12 +1,12 @@
-//! One node's way to its coordinator.
+//! Proxies one node's session with the coordinator.
 
 use anyhow::{Result, ensure};
 use quorate_agent::link::dial::Dialer;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::agent_message::Message as Ours;
+use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::agent_server::Agent;
-use quorate_proto::v1::coordinator_message::Message as Theirs;
+use quorate_proto::v1::coordinator_message::Message as FromCoordinator;
 use quorate_proto::v1::{
     AgentMessage, ArtifactChunk, CoordinatorMessage, Delivery, FetchArtifactRequest, OrderResult,
     RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
@@ -21,22 +21,22 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-/// An order waits so long for one that comes after it, to go behind that.
+/// How long an order is held back so that a later one can overtake it.
 const HELD: Duration = Duration::from_millis(700);
 const QUEUE: usize = 16;
-/// Of the orders, the first result of one in so many is lost: it is told again after two heartbeats.
+/// For one in this many orders, the first result is dropped. The agent resends it after two heartbeats.
 const LOSE: usize = 6;
 
-/// What all desks have seen.
+/// What all proxies have seen.
 #[derive(Default)]
 pub struct Post(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
     counts: Counts,
-    /// Order -> what its agent said of it.
+    /// Order ID -> the results that its agent sent.
     results: BTreeMap<String, Vec<OrderResult>>,
-    /// Made anew each time, as their secret is not kept.
+    /// Orders whose results may differ, because their secret is not stored and is created again.
     sealed: BTreeSet<String>,
 }
 
@@ -53,7 +53,7 @@ impl Post {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whatever was asked how often: one answer.
+    /// Checks that every order had the same result at each delivery.
     pub fn judge(&self) -> Result<Counts> {
         let seen = self.seen();
         for (id, results) in &seen.results {
@@ -67,7 +67,7 @@ impl Post {
         Ok(seen.counts)
     }
 
-    /// Whether this result gets lost.
+    /// Records the result, and returns whether to drop it.
     fn loses(&self, result: &OrderResult) -> bool {
         let mut seen = self.seen();
         let nth = seen.results.len();
@@ -169,20 +169,20 @@ impl Agent for Desk {
 async fn upwards(mut agent: Streaming<AgentMessage>, up: Sender<AgentMessage>, post: Arc<Post>) {
     while let Ok(Some(message)) = agent.message().await {
         let twice = match &message.message {
-            Some(Ours::Done(done)) => {
+            Some(FromAgent::Done(done)) => {
                 if done.result.as_ref().is_some_and(|it| post.loses(it)) {
                     continue;
                 }
                 true
             }
-            Some(Ours::Accepted(_) | Ours::Progress(_)) => true,
+            Some(FromAgent::Accepted(_) | FromAgent::Progress(_)) => true,
             Some(
-                Ours::Hello(_)
-                | Ours::Report(_)
-                | Ours::Heartbeat(_)
-                | Ours::LogReply(_)
-                | Ours::Features(_)
-                | Ours::Goodbye(_),
+                FromAgent::Hello(_)
+                | FromAgent::Report(_)
+                | FromAgent::Heartbeat(_)
+                | FromAgent::LogReply(_)
+                | FromAgent::Features(_)
+                | FromAgent::Goodbye(_),
             )
             | None => false,
         };
@@ -203,7 +203,7 @@ struct Downwards {
 }
 
 impl Downwards {
-    /// To the end of either side.
+    /// Runs until either side closes.
     async fn run(mut self, mut coordinator: Streaming<CoordinatorMessage>) {
         let mut held: Option<CoordinatorMessage> = None;
         loop {
@@ -212,10 +212,10 @@ impl Downwards {
                 None => Some(coordinator.message().await),
             };
             let sent = match next {
-                // Nothing came after it.
+                // No later order arrived.
                 None => self.deliver(held.take()).await,
                 Some(Ok(Some(message))) => {
-                    let order = matches!(message.message, Some(Theirs::Delivery(_)));
+                    let order = matches!(message.message, Some(FromCoordinator::Delivery(_)));
                     match (order, held.take()) {
                         (true, None) => {
                             held = Some(message);
@@ -240,12 +240,12 @@ impl Downwards {
         }
     }
 
-    /// Twice now, once more after an order that came long before; none: the agent is gone.
+    /// Sends the order twice, replays an old one, and sends the order again. None if the agent is gone.
     async fn deliver(&mut self, message: Option<CoordinatorMessage>) -> Option<()> {
         let Some(message) = message else {
             return Some(());
         };
-        if let Some(Theirs::Delivery(delivery)) = &message.message {
+        if let Some(FromCoordinator::Delivery(delivery)) = &message.message {
             self.post.delivers(delivery);
         }
         self.send(message.clone()).await?;

@@ -1,4 +1,4 @@
-//! Who calls, and where.
+//! The load's credentials and target addresses.
 
 use crate::lab::Host;
 use crate::product::Fleet;
@@ -15,7 +15,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// An address as clients write it, and where it leads: the lab's names are in no resolver of this machine.
+/// An address as clients write it, with its IP address, because this machine cannot resolve the lab's names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub host: String,
@@ -67,7 +67,7 @@ impl fmt::Display for Target {
 }
 
 pub(super) fn server_name(host: &str) -> Result<ServerName<'static>> {
-    ServerName::try_from(host.to_owned()).with_context(|| format!("no name of a server: {host}"))
+    ServerName::try_from(host.to_owned()).with_context(|| format!("invalid server name: {host}"))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,12 +80,12 @@ pub enum Service {
 pub struct Access {
     pub(super) service: Service,
     pub(super) tls: Arc<ClientConfig>,
-    /// Whether some of the requests to an API server write; of those to etcd every other does.
+    /// Whether some requests to an API server are writes. With etcd, every other request is.
     pub(super) writes: bool,
 }
 
 impl Access {
-    /// Shows writes that are lost too. Three API servers on two cores are kept busy by little else then.
+    /// Enables writes, so that lost writes are detected too. They nearly saturate three API servers on two cores.
     pub fn writing(self) -> Self {
         Access {
             writes: true,
@@ -93,7 +93,7 @@ impl Access {
         }
     }
 
-    /// Where a member answers.
+    /// The port on which members serve clients.
     pub fn port(&self) -> u16 {
         match self.service {
             Service::Etcd => 2379,
@@ -101,7 +101,7 @@ impl Access {
         }
     }
 
-    /// As a user gets it from the coordinator.
+    /// A user's credentials, issued by the coordinator.
     pub fn etcd(fleet: &Fleet, cluster: &str) -> Result<Self> {
         let folder = format!("/root/{cluster}-access");
         fleet.quorate(&["kubeconfig", cluster, "--force", "-f", &folder])?;
@@ -110,7 +110,7 @@ impl Access {
         Self::new(Service::Etcd, &authority?, &certificate?, &key?)
     }
 
-    /// The administrator's, of a control plane.
+    /// The administrator's credentials from a control plane.
     pub fn kubernetes(member: &Host) -> Result<Self> {
         let text = crate::product::kubernetes::kubectl(
             member,
@@ -140,7 +140,7 @@ impl Access {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key)?)?;
-        // A resumed session would prove no certificate.
+        // A resumed session would skip certificate verification.
         tls.resumption = Resumption::disabled();
         tls.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Access {

@@ -1,4 +1,4 @@
-//! One address: its kept connections, and single requests through it. HTTP/2 over TLS, as the clients of both services speak it.
+//! Sends requests to one address over HTTP/2 and TLS, on persistent or new connections.
 
 use super::access::{Access, Service, Target};
 use super::connection::{Body, Connection, Unanswered, to_the_end};
@@ -17,16 +17,16 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// A client would have given up by then.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// A real client would have given up by then.
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// What API servers ask for in `Retry-After`.
 const BUSY: Duration = Duration::from_secs(1);
-/// Kept connections of an address; a client has few.
+/// Persistent connections per address.
 pub const KEPT: usize = 4;
 const KEY: &[u8] = b"load";
-/// Of the requests to an API server one in so many writes: each costs it as much as several reads.
+/// One in this many API server requests is a write, because each costs as much as several reads.
 const WRITES: usize = 8;
-/// Writers of one object get in each other's way, which would be no fault of the cluster's.
+/// Spread the writes over many objects, because conflicts on one would not be the cluster's fault.
 const OBJECTS: usize = 64;
 
 pub struct Caller {
@@ -60,7 +60,7 @@ impl Caller {
         &self.tally
     }
 
-    /// Not counted: whether the address serves at all.
+    /// Checks that the address responds, without counting the request.
     pub async fn prove(&self) -> Result<(), Failure> {
         within(self.fresh(0)).await
     }
@@ -75,7 +75,7 @@ impl Caller {
                 let Err(Failure::Busy) = result else {
                     return result;
                 };
-                // An API server that has more to do than it can: clients do as it says, and come again.
+                // An overloaded API server asks clients to retry later.
                 self.tally.put_off();
                 tokio::time::sleep(BUSY).await;
             }
@@ -84,7 +84,7 @@ impl Caller {
     }
 
     async fn fresh(&self, turn: usize) -> Result<(), Failure> {
-        ask(self.connect().await?, self.request(turn))
+        send(self.connect().await?, self.request(turn))
             .await
             .map_err(Unanswered::failure)
     }
@@ -92,11 +92,11 @@ impl Caller {
     async fn kept(&self, turn: usize) -> Result<(), Failure> {
         let at = self.next.fetch_add(1, Ordering::Relaxed) % KEPT;
         let connection = self.kept_connection(at, None).await?;
-        match ask(connection.clone(), self.request(turn)).await {
-            // The server closed the connection before: every client then takes another.
+        match send(connection.clone(), self.request(turn)).await {
+            // The server had already closed the connection, so retry on a new one, as any client would.
             Err(Unanswered::NeverSent(_)) => {
                 let other = self.kept_connection(at, Some(&connection)).await?;
-                ask(other, self.request(turn))
+                send(other, self.request(turn))
                     .await
                     .map_err(Unanswered::failure)
             }
@@ -104,7 +104,7 @@ impl Caller {
         }
     }
 
-    /// `over`: not this one.
+    /// The persistent connection at `at`. It is replaced if it is `over`.
     async fn kept_connection(
         &self,
         at: usize,
@@ -118,7 +118,7 @@ impl Caller {
         Ok(place.insert(self.connect().await?).clone())
     }
 
-    /// An open watch: the answer whose body goes on.
+    /// Opens a watch, and returns the streaming response.
     pub async fn watch(&self) -> Result<Response<RecvStream>, Failure> {
         let open = async {
             let response = self.connect().await?.send(self.watch_request()).await;
@@ -133,7 +133,7 @@ impl Caller {
         self.tally.handshake();
         let stream = TcpStream::connect(self.target.socket())
             .await
-            // As Go's clients have it: a request would wait 40 ms for the acknowledgement of what went before.
+            // Go's clients set this too. Otherwise a request could wait 40 ms for a delayed ACK.
             .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
             .map_err(|error| Failure::Other(format!("connecting: {error}")))?;
         let connector = TlsConnector::from(Arc::clone(&self.access.tls));
@@ -160,12 +160,12 @@ impl Caller {
 
     fn watch_request(&self) -> Request<Body> {
         match self.access.service {
-            // An hour: no test takes as long, so that each end is an unexpected one.
+            // No test takes an hour, so any end of the watch is unexpected.
             Service::Kubernetes => self.get("/api/v1/configmaps?watch=1&timeoutSeconds=3600"),
             Service::Etcd => {
                 let create = message(&[(1, KEY)]);
                 let asked = framed(&message(&[(1, &create)]));
-                // A watch lasts as long as its asking side stays open.
+                // A watch lasts as long as its request stream stays open.
                 self.grpc_request("Watch/Watch", Body::Begun(asked))
             }
         }
@@ -177,7 +177,7 @@ impl Caller {
         request
     }
 
-    /// Made, or changed where it is there.
+    /// A server-side apply, which creates or updates a ConfigMap.
     fn apply(&self, turn: usize) -> Request<Body> {
         let name = format!("load-{}", turn % OBJECTS);
         let object = serde_json::json!({
@@ -215,14 +215,14 @@ impl Caller {
     }
 
     fn address(&self, request: &mut Request<Body>, path: &str) {
-        // Made of an address and fixed paths: always a URI.
+        // An address and a fixed path always form a valid URI.
         *request.uri_mut() = format!("https://{}{path}", self.shown)
             .parse()
             .unwrap_or_default();
     }
 }
 
-async fn ask(connection: Connection, request: Request<Body>) -> Result<(), Unanswered> {
+async fn send(connection: Connection, request: Request<Body>) -> Result<(), Unanswered> {
     let grpc = request
         .headers()
         .get("content-type")
@@ -231,7 +231,8 @@ async fn ask(connection: Connection, request: Request<Body>) -> Result<(), Unans
     answered(response, grpc).await.map_err(Unanswered::Failed)
 }
 
-/// `grpc`: by what was asked, not by what came back. An etcd that ends answers what it drops with a bare 200.
+/// `grpc` depends on the request and not on the response, because a stopping etcd answers dropped requests with a bare
+/// 200.
 async fn answered(response: Response<RecvStream>, grpc: bool) -> Result<(), Failure> {
     expect_ok(&response)?;
     let early = grpc_status(response.headers());
@@ -239,10 +240,10 @@ async fn answered(response: Response<RecvStream>, grpc: bool) -> Result<(), Fail
     if !grpc {
         return Ok(());
     }
-    // In the trailers, or in the headers where there is no answer.
+    // The status is in the trailers, or in the headers if there is no body.
     match trailers.as_ref().and_then(grpc_status).or(early).as_deref() {
         Some("0") => Ok(()),
-        // A read that waited while the leadership was handed on: etcd's own clients ask again, which changes nothing.
+        // A read that waited during a leadership transfer. etcd's own clients retry it, which is harmless.
         Some(status) if status.contains("leader changed") => Err(Failure::Busy),
         other => Err(Failure::Other(format!("gRPC status {other:?}"))),
     }
@@ -262,16 +263,16 @@ fn expect_ok<B>(response: &Response<B>) -> Result<(), Failure> {
     match response.status() {
         StatusCode::OK | StatusCode::CREATED => Ok(()),
         StatusCode::TOO_MANY_REQUESTS => Err(Failure::Busy),
-        // An API server that ends has done nothing of it. client-go asks again by itself, whatever the verb.
+        // A stopping API server has not processed the request. client-go retries it for any verb.
         StatusCode::SERVICE_UNAVAILABLE if again => Err(Failure::Busy),
         other => Err(Failure::Other(other.to_string())),
     }
 }
 
 async fn within<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    timeout(PATIENCE, work)
+    timeout(TIMEOUT, work)
         .await
-        .unwrap_or_else(|_| Err(Failure::Other(format!("no answer within {PATIENCE:?}"))))
+        .unwrap_or_else(|_| Err(Failure::Other(format!("no answer within {TIMEOUT:?}"))))
 }
 
 pub fn tls_failure(error: &io::Error) -> Failure {
@@ -295,7 +296,7 @@ fn message(fields: &[(u8, &[u8])]) -> Vec<u8> {
     bytes
 }
 
-/// As gRPC sends a message: not compressed, its length, itself.
+/// Adds gRPC framing: an uncompressed flag and the length.
 fn framed(message: &[u8]) -> Bytes {
     let length = (message.len() as u32).to_be_bytes();
     [&[0], &length[..], message].concat().into()
@@ -306,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unavailable_is_a_failure_unless_it_says_when_to_come_again() {
+    fn unavailable_is_a_failure_unless_it_has_retry_after() {
         let unavailable = || Response::builder().status(503);
         let bare = unavailable().body(()).unwrap();
         assert!(matches!(expect_ok(&bare), Err(Failure::Other(_))));
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_as_etcd_reads_them() {
+    fn encodes_protobuf_and_grpc_frames() {
         assert_eq!(message(&[(1, b"ab"), (2, b"c")]), b"\x0a\x02ab\x12\x01c");
         assert_eq!(framed(b"xyz").as_ref(), b"\0\0\0\0\x03xyz");
     }

@@ -1,5 +1,5 @@
-//! One connection of HTTP/2 that writes each request at once, headers and body, as the Go clients of etcd and Kubernetes try to. hyper
-//! always writes them apart, and an etcd that ends in between loses the request whatever is done for it.
+//! An HTTP/2 connection that writes a request's headers and body together, as the Go clients of etcd and Kubernetes try
+//! to. hyper writes them separately, and an etcd that stops in between always loses the request.
 
 use super::counts::Failure;
 use bytes::Bytes;
@@ -11,14 +11,14 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Bytes that a server may send ahead: far more than any answer here has.
+/// The flow control window, far larger than any response here.
 const WINDOW: u32 = 4 << 20;
 
-/// It ends when its last clone and its last answer are dropped.
+/// Closes when its last clone and its last response are dropped.
 #[derive(Clone)]
 pub struct Connection {
     sender: SendRequest<Bytes>,
-    /// Nothing is written while a request is put together.
+    /// Prevents writes to the socket while a request is being assembled.
     writing: Arc<Mutex<()>>,
 }
 
@@ -26,12 +26,12 @@ pub struct Connection {
 pub enum Body {
     None,
     Whole(Bytes),
-    /// The asking side stays open.
-    Begun(Bytes),
+    /// The request stream stays open after these bytes.
+    Open(Bytes),
 }
 
 pub enum Unanswered {
-    /// The connection was over before: the server has done nothing of the request.
+    /// The connection was already closed, so the server has not processed the request.
     NeverSent(Failure),
     Failed(Failure),
 }
@@ -56,7 +56,7 @@ impl Connection {
             .map_err(broken)?;
         let writing = Arc::new(Mutex::new(()));
         let turn = Arc::clone(&writing);
-        // Its end shows in the requests.
+        // Connection errors surface in the requests.
         tokio::spawn(poll_fn(move |context| {
             let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
             Pin::new(&mut connection).poll(context).map(drop)
@@ -75,13 +75,13 @@ impl Connection {
         let (head, body) = request.into_parts();
         let response = {
             let _turn = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-            let (response, mut asking) = sender
+            let (response, mut body_stream) = sender
                 .send_request(Request::from_parts(head, ()), matches!(body, Body::None))
                 .map_err(never_sent)?;
             match body {
                 Body::None => Ok(()),
-                Body::Whole(bytes) => asking.send_data(bytes, true),
-                Body::Begun(bytes) => asking.send_data(bytes, false),
+                Body::Whole(bytes) => body_stream.send_data(bytes, true),
+                Body::Open(bytes) => body_stream.send_data(bytes, false),
             }
             .map_err(never_sent)?;
             response
@@ -93,7 +93,7 @@ impl Connection {
     }
 }
 
-/// Reads an answer to its end; its trailers, if it has any.
+/// Reads a response body to its end, and returns any trailers.
 pub async fn to_the_end(mut body: RecvStream) -> Result<Option<http::HeaderMap>, Failure> {
     while let Some(bytes) = body.data().await {
         let read = bytes.map_err(broken)?.len();
@@ -102,8 +102,8 @@ pub async fn to_the_end(mut body: RecvStream) -> Result<Option<http::HeaderMap>,
     body.trailers().await.map_err(broken)
 }
 
-/// The server had said that it goes, and which request is the last that it takes; this one came after it. Nothing was done of it, and
-/// clients send it again elsewhere (RFC 9113, 6.8).
+/// Whether the request came after the server's graceful GOAWAY. It was not processed, and clients retry it (RFC 9113,
+/// 6.8).
 fn was_too_late(error: &h2::Error) -> bool {
     error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
 }

@@ -1,10 +1,10 @@
-//! What became of the requests.
+//! Counts the outcomes of requests.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The first ones tell what went wrong; a cluster that is down has thousands.
+/// Only the first errors are kept, because a cluster that is down causes thousands.
 const KEPT: usize = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,15 +12,14 @@ pub struct Counts {
     pub sent: u64,
     pub ok: u64,
     pub failed: u64,
-    /// Of the failed: the handshake failed, or the certificate was not good for the name.
+    /// Failed requests whose handshake or certificate verification failed.
     pub tls_errors: u64,
-    /// Handshakes that were made.
     pub handshakes: u64,
-    /// Not sent at all, as too many were not answered yet.
+    /// Requests that were not sent because too many were in flight.
     pub skipped: u64,
-    /// Told to come again later, which they did: the machine is too small for the rate, or that API server ends.
+    /// Retries that the server asked for, because it was overloaded or stopping.
     pub put_off: u64,
-    /// Ended though nobody asked for it.
+    /// Watches that ended unexpectedly.
     pub watches_ended: u64,
     pub first_errors: Vec<String>,
     /// For how long requests have been sent.
@@ -28,7 +27,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Requests a second, as they were sent.
+    /// The actual requests per second.
     pub fn rate(&self) -> f64 {
         self.sent as f64 / self.lasted.as_secs_f64().max(0.001)
     }
@@ -38,7 +37,7 @@ impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} requests ({:.0} a second), {} handshakes, {} failed ({} in TLS), {} skipped, {} put off, {} watches ended {:?}",
+            "{} requests ({:.0} per second), {} handshakes, {} failed ({} in TLS), {} skipped, {} retried, {} watches ended {:?}",
             self.sent,
             self.rate(),
             self.handshakes,
@@ -55,7 +54,7 @@ impl fmt::Display for Counts {
 #[derive(Clone, Debug)]
 pub enum Failure {
     Tls(String),
-    /// Not now.
+    /// The server asked for a retry.
     Busy,
     Other(String),
 }
@@ -64,7 +63,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Tls(what) => write!(f, "TLS: {what}"),
-            Failure::Busy => f.write_str("told to come again"),
+            Failure::Busy => f.write_str("the server asked for a retry"),
             Failure::Other(what) => f.write_str(what),
         }
     }
@@ -118,7 +117,7 @@ impl Tally {
     }
 }
 
-/// With the time, to be found in the hosts' journals.
+/// Records an error with its time, for matching with the hosts' journals.
 fn keep(counts: &mut Counts, error: String) {
     if counts.first_errors.len() < KEPT {
         let now = jiff::Timestamp::now().strftime("%H:%M:%S%.3f");

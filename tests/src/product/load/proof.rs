@@ -1,4 +1,4 @@
-//! What a server proves to be, exactly: one handshake under one name.
+//! Checks a server's certificate for one name with a single handshake.
 
 use super::access::{Access, server_name};
 use crate::lab::Lab;
@@ -8,25 +8,26 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether the server's certificate, of the cluster's authority, is good for the name. Anything else that goes wrong is an error.
+/// Whether the server's certificate covers the name. Any other failure, such as an unknown CA, is an error.
 pub fn serves_as(lab: &Lab, access: &Access, at: SocketAddr, name: &str) -> Result<bool> {
-    Ok(shaken(lab, access, at, name)?.is_some())
+    Ok(handshake(lab, access, at, name)?.is_some())
 }
 
-/// The certificate that is served now, byte by byte; it has to be good for the name.
+/// The DER of the server's current certificate, which must cover the name.
 pub fn certificate(lab: &Lab, access: &Access, at: SocketAddr, name: &str) -> Result<Vec<u8>> {
-    shaken(lab, access, at, name)?.with_context(|| format!("{at} is not good for {name}"))
+    handshake(lab, access, at, name)?
+        .with_context(|| format!("the certificate of {at} does not cover {name}"))
 }
 
-/// `None`: not good for the name.
-fn shaken(lab: &Lab, access: &Access, at: SocketAddr, name: &str) -> Result<Option<Vec<u8>>> {
+/// `None` if the certificate does not cover the name.
+fn handshake(lab: &Lab, access: &Access, at: SocketAddr, name: &str) -> Result<Option<Vec<u8>>> {
     let name = server_name(name)?;
-    let shake = || -> Result<Option<Vec<u8>>> {
-        let mut stream = TcpStream::connect_timeout(&at, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+    let connect = || -> Result<Option<Vec<u8>>> {
+        let mut stream = TcpStream::connect_timeout(&at, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         let mut connection = ClientConnection::new(Arc::clone(&access.tls), name)?;
         while connection.is_handshaking() {
             if let Err(error) = connection.complete_io(&mut stream) {
@@ -43,8 +44,8 @@ fn shaken(lab: &Lab, access: &Access, at: SocketAddr, name: &str) -> Result<Opti
         let first = chain.first().context("no certificate")?;
         Ok(Some(first.to_vec()))
     };
-    lab.beside_hosts(shake)
-        .and_then(|shaken| shaken)
+    lab.beside_hosts(connect)
+        .and_then(|handshake| handshake)
         .map_err(|error| anyhow!("{error:#}"))
         .with_context(|| format!("{at}"))
 }

@@ -1,4 +1,4 @@
-//! Watches that stay open.
+//! Keeps watches open.
 
 use super::call::Caller;
 use super::connection::to_the_end;
@@ -7,10 +7,10 @@ use http::Response;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A watch that cannot be opened again is not tried without end and without pause.
+/// The pause between attempts to reopen a watch.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Reads for ever; each end is counted, and the watch opened again, as clients do.
+/// Reads a watch forever. Each time it ends, that is counted and the watch is reopened.
 pub async fn hold(caller: Arc<Caller>, first: Response<RecvStream>) {
     let through = caller.target().to_string();
     let mut open = Some(first);

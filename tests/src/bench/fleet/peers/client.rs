@@ -1,4 +1,4 @@
-//! Clients that come back as our agents do: at once, then by the same backoff.
+//! Clients that reconnect as quorate's agents do: immediately, then with the same backoff.
 
 use super::{ARRIVES, Peer};
 use crate::loadgen::presence::Presence;
@@ -14,14 +14,14 @@ use tokio::time::{sleep, timeout};
 pub struct Crowd {
     pub presence: Arc<Presence>,
     updates: UnboundedReceiver<Instant>,
-    /// They end with it.
+    /// Dropping the set stops the clients.
     _clients: JoinSet<()>,
 }
 
 impl Crowd {
     pub fn new<P: Peer>(peer: &Arc<P>, count: usize, on: &Handle) -> Self {
         let presence = Arc::new(Presence::default());
-        let (came, updates) = mpsc::unbounded_channel();
+        let (arrived, updates) = mpsc::unbounded_channel();
         let mut clients = JoinSet::new();
         for number in 0..count {
             clients.spawn_on(
@@ -29,7 +29,7 @@ impl Crowd {
                     Arc::clone(peer),
                     number,
                     Arc::clone(&presence),
-                    came.clone(),
+                    arrived.clone(),
                 ),
                 on,
             );
@@ -41,19 +41,19 @@ impl Crowd {
         }
     }
 
-    /// When the next so many came.
+    /// The arrival times of the next `count` updates.
     pub async fn updates(&mut self, count: usize) -> Result<Vec<Instant>> {
-        let mut came = Vec::with_capacity(count);
+        let mut arrived = Vec::with_capacity(count);
         let all = async {
-            while came.len() < count
+            while arrived.len() < count
                 && let Some(at) = self.updates.recv().await
             {
-                came.push(at);
+                arrived.push(at);
             }
         };
         let all = timeout(ARRIVES, all).await;
-        all.with_context(|| format!("{} of {count} updates came", came.len()))?;
-        Ok(came)
+        all.with_context(|| format!("only {} of {count} updates arrived", arrived.len()))?;
+        Ok(arrived)
     }
 }
 
@@ -61,7 +61,7 @@ async fn live<P: Peer>(
     peer: Arc<P>,
     number: usize,
     presence: Arc<Presence>,
-    came: UnboundedSender<Instant>,
+    arrived: UnboundedSender<Instant>,
 ) {
     let mut backoff = Backoff::default();
     loop {
@@ -70,8 +70,8 @@ async fn live<P: Peer>(
             let begun = Instant::now();
             presence.enter();
             while P::next(&mut stream).await.is_ok() {
-                // Whoever measures has gone with the crowd.
-                let _ = came.send(Instant::now());
+                // The receiver is gone once the clients are being dropped.
+                let _ = arrived.send(Instant::now());
             }
             presence.leave();
             ended.lasted = Some(begun.elapsed());

@@ -1,6 +1,7 @@
-//! etcd: each client watches a key of its own and one that all watch; updates are writes, on disk before they are told.
+//! etcd as a peer. Each client watches its own key and a shared one. Updates are writes, which are synced before they
+//! are delivered.
 
-use super::{Peer, Pki, said};
+use super::{Peer, Pki, first_line};
 use crate::bench::fleet::report::Who;
 use anyhow::{Context, Result, anyhow};
 use http::uri::PathAndQuery;
@@ -20,9 +21,9 @@ use tonic::{Request, Streaming};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const ALL: &str = "all";
-/// As long as a short order.
+/// The size of a short order.
 const VALUE: [u8; 256] = [b'x'; 256];
-/// They share their syncs, as so many of our orders do.
+/// Concurrent writes share their syncs, as quorate's orders do.
 const PUTS_AT_ONCE: usize = 512;
 
 pub struct Etcd {
@@ -32,7 +33,7 @@ pub struct Etcd {
     peers_port: u16,
 }
 
-/// What is used of etcd's Watch, by etcd's own field numbers (api/etcdserverpb/rpc.proto).
+/// The needed subset of etcd's Watch API, with etcd's field numbers (api/etcdserverpb/rpc.proto).
 #[derive(Clone, PartialEq, prost::Message)]
 struct WatchRequest {
     #[prost(message, optional, tag = "1")]
@@ -49,13 +50,13 @@ struct WatchCreate {
 struct WatchResponse {
     #[prost(bool, tag = "3")]
     created: bool,
-    /// Not looked into.
+    /// Not decoded.
     #[prost(bytes = "vec", repeated, tag = "11")]
     events: Vec<Vec<u8>>,
 }
 
 pub struct Watch {
-    /// The stream ends with it.
+    /// Dropping this ends the stream.
     _requests: mpsc::Sender<WatchRequest>,
     answers: Streaming<WatchResponse>,
 }
@@ -83,7 +84,7 @@ impl Peer for Etcd {
     }
 
     fn version() -> Result<String> {
-        said("etcd", &["--version"])
+        first_line("etcd", &["--version"])
     }
 
     fn command(&self, folder: &Path) -> Result<Command> {

@@ -1,6 +1,7 @@
-//! NATS: each client subscribes to a subject of its own and to one of all. Its protocol is lines of text, over TLS after the first one.
+//! NATS as a peer. Each client subscribes to its own subject and a shared one. The protocol is lines of text, over TLS
+//! after the first line.
 
-use super::{Peer, Pki, said};
+use super::{Peer, Pki, first_line};
 use crate::bench::fleet::report::Who;
 use anyhow::{Context, Result, bail, ensure};
 use rustls::ClientConfig;
@@ -14,11 +15,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// As long as a short order.
+/// The size of a short order.
 const LENGTH: usize = 256;
-/// Two seconds are its own bound for a handshake, which turns away most of a storm: no peer is to lose by that.
+/// NATS's default handshake timeout of two seconds would reject most of a reconnect storm, which would be unfair to it.
 const HANDSHAKE_SECONDS: u32 = 30;
-/// Its buffers grow with what comes: these are small, as ours are.
+/// Small buffers, like those of quorate's agents.
 const BUFFER: usize = 512;
 const INFO: usize = 1024;
 
@@ -34,10 +35,10 @@ impl Nats {
     async fn connect(&self) -> Result<Stream> {
         let mut tcp = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await?;
         tcp.set_nodelay(true)?;
-        // INFO comes in the clear; after its line the server waits for our TLS.
+        // INFO arrives in plain text. After it, the server waits for the TLS handshake.
         let mut info = Vec::with_capacity(INFO);
         while !info.ends_with(b"\n") {
-            ensure!(tcp.read_buf(&mut info).await? > 0, "nats says nothing");
+            ensure!(tcp.read_buf(&mut info).await? > 0, "nats sent no INFO");
         }
         let name = ServerName::from(IpAddr::from(Ipv4Addr::LOCALHOST));
         let tls = TlsConnector::from(Arc::clone(&self.client));
@@ -63,7 +64,7 @@ impl Peer for Nats {
     }
 
     fn version() -> Result<String> {
-        said("nats-server", &["--version"])
+        first_line("nats-server", &["--version"])
     }
 
     fn command(&self, folder: &Path) -> Result<Command> {
@@ -89,7 +90,7 @@ impl Peer for Nats {
         let mut stream = self.connect().await?;
         let subscribe = format!("SUB one.{number} 1\r\nSUB all 2\r\n");
         stream.write_all(subscribe.as_bytes()).await?;
-        answered(&mut stream).await?;
+        ping(&mut stream).await?;
         Ok(stream)
     }
 
@@ -101,7 +102,7 @@ impl Peer for Nats {
                 stream.flush().await?;
             } else if let Some(message) = line.strip_prefix("MSG ") {
                 let length = message.split(' ').next_back().context("no length")?;
-                // And the end of the line after it.
+                // The payload is followed by CRLF.
                 let mut payload = vec![0; length.parse::<usize>()? + 2];
                 stream.read_exact(&mut payload).await?;
                 return Ok(());
@@ -113,7 +114,7 @@ impl Peer for Nats {
 
     async fn writer(&self) -> Result<Stream> {
         let mut stream = self.connect().await?;
-        answered(&mut stream).await?;
+        ping(&mut stream).await?;
         Ok(stream)
     }
 
@@ -139,8 +140,8 @@ async fn publish(stream: &mut Stream, subjects: impl IntoIterator<Item = String>
     Ok(())
 }
 
-/// What was sent before the PING has been taken when the PONG comes.
-async fn answered(stream: &mut Stream) -> Result<()> {
+/// The PONG confirms that the server has processed everything before the PING.
+async fn ping(stream: &mut Stream) -> Result<()> {
     stream.write_all(b"PING\r\n").await?;
     stream.flush().await?;
     loop {

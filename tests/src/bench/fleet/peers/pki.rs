@@ -1,4 +1,4 @@
-//! One authority, one certificate for the server and one for all clients, by the same code and of the same kind as ours.
+//! One CA, one server certificate and one shared client certificate, created as quorate creates its own.
 
 use anyhow::Result;
 use quorate_pki::{Authority, Leaf, Name, TlsMaterial, Usage, plain_https_client_config};
@@ -12,7 +12,7 @@ const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
 pub struct Pki {
     client: TlsMaterial,
-    /// Of the server.
+    /// The server's files.
     pub authority: PathBuf,
     pub certificate: PathBuf,
     pub key: PathBuf,
@@ -49,7 +49,7 @@ impl Pki {
         Ok(pki)
     }
 
-    /// Made once: only a real agent has a certificate of its own.
+    /// All clients share this configuration. Only quorate's agents have individual certificates.
     pub fn client(&self, protocols: &[&[u8]]) -> Result<ClientConfig> {
         let pair = (&*self.client.cert_chain_pem, self.client.key_pem.as_str());
         let mut config = plain_https_client_config(&self.client.ca_bundle_pem, Some(pair))?;
