@@ -5,25 +5,18 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PublicKeyData, SerialNumber, SubjectPublicKeyInfo,
+    KeyUsagePurpose, PublicKeyData, SerialNumber,
 };
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
-use x509_parser::certification_request::X509CertificationRequest;
-use x509_parser::oid_registry as oid;
-use x509_parser::prelude::FromDer;
-use x509_parser::public_key::PublicKey;
+use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use crate::{
-    CertificateInfo, Issued, IssuedWithKey, Leaf, PkiError, Result, Usage, der, inspect_der, key,
-    pem, tls,
+    CertificateInfo, Issued, IssuedWithKey, Leaf, PkiError, Result, Usage, csr, der, inspect_der,
+    key, pem, tls,
 };
 
 /// How far a certificate is backdated, for peers whose clock is behind.
 pub const SKEW: Duration = Duration::from_secs(5 * 60);
-/// A request with a 4096 bit RSA key is below 2 KiB.
-const MAX_REQUEST: usize = 16 * 1024;
 
 /// A CA certificate with its key.
 pub struct Authority {
@@ -195,7 +188,7 @@ impl Authority {
     /// Issues a certificate for the key in a CSR. The CSR's signature must prove possession of the key. All requested
     /// names and extensions are ignored.
     pub fn sign_request(&self, csr_pem: &str, leaf: &Leaf, now: SystemTime) -> Result<Issued> {
-        let key = requested_key(csr_pem)?;
+        let key = csr::requested_key(csr_pem)?;
         self.sign(&key, leaf, now)
     }
 
@@ -284,47 +277,6 @@ fn random_serial() -> Result<SerialNumber> {
     // Positive and without a leading zero, so that its hex form has a fixed length.
     serial[0] = (serial[0] & 0x7f) | 0x40;
     Ok(SerialNumber::from_slice(&serial))
-}
-
-/// The public key of a request, after its signature was checked.
-fn requested_key(csr_pem: &str) -> Result<SubjectPublicKeyInfo> {
-    if csr_pem.len() > MAX_REQUEST {
-        return Err(PkiError::request("larger than 16 KiB"));
-    }
-    let request = CertificateSigningRequestDer::from_pem_slice(csr_pem.as_bytes())
-        .map_err(|_| PkiError::request("not a certificate request in PEM form"))?;
-    let Ok(([], request)) = X509CertificationRequest::from_der(&request) else {
-        return Err(PkiError::request("unreadable"));
-    };
-    let spki = &request.certification_request_info.subject_pki;
-    let signature = &request.signature_algorithm.algorithm;
-    // The parser picks the verification algorithm from the signature type alone, so that type must match the key.
-    let fits = match spki.parsed() {
-        Ok(PublicKey::EC(_)) => {
-            *signature == oid::OID_SIG_ECDSA_WITH_SHA256
-                || *signature == oid::OID_SIG_ECDSA_WITH_SHA384
-        }
-        Ok(PublicKey::RSA(rsa)) => {
-            (2048..=4096).contains(&rsa.key_size())
-                && [
-                    oid::OID_PKCS1_SHA256WITHRSA,
-                    oid::OID_PKCS1_SHA384WITHRSA,
-                    oid::OID_PKCS1_SHA512WITHRSA,
-                ]
-                .contains(signature)
-        }
-        _ => false,
-    };
-    let key = SubjectPublicKeyInfo::from_der(spki.raw);
-    let (true, Ok(key)) = (fits, key) else {
-        return Err(PkiError::request(
-            "unsupported key: P-256, P-384 or RSA of 2048 to 4096 bits with SHA-2 expected",
-        ));
-    };
-    request
-        .verify_signature()
-        .map_err(|_| PkiError::request("its signature does not match its public key"))?;
-    Ok(key)
 }
 
 /// Whether `key` is the private half of the certificate's key.

@@ -1,5 +1,6 @@
 //! Small helpers around the certificate parser.
 
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::CustomExtension;
@@ -57,6 +58,12 @@ pub(crate) fn may_sign_certificates(cert: &X509Certificate<'_>) -> bool {
         Err(_) => false,
     };
     usage && cert.is_ca()
+}
+
+/// The address in an IP SAN, if it has 4 or 16 bytes.
+pub(crate) fn ip_address(octets: &[u8]) -> Option<IpAddr> {
+    let four = <[u8; 4]>::try_from(octets).map(IpAddr::from).ok();
+    four.or_else(|| <[u8; 16]>::try_from(octets).map(IpAddr::from).ok())
 }
 
 pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {

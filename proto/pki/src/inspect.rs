@@ -97,16 +97,10 @@ fn text<'a>(
 }
 
 fn address(cert: &X509Certificate<'_>, octets: &[u8]) -> Result<IpAddr> {
-    if let Ok(four) = <[u8; 4]>::try_from(octets) {
-        Ok(IpAddr::from(four))
-    } else if let Ok(sixteen) = <[u8; 16]>::try_from(octets) {
-        Ok(IpAddr::from(sixteen))
-    } else {
-        Err(PkiError::certificate(
-            cert.subject().to_string(),
-            format!("has an address of {} bytes", octets.len()),
-        ))
-    }
+    der::ip_address(octets).ok_or_else(|| {
+        let reason = format!("has an address of {} bytes", octets.len());
+        PkiError::certificate(cert.subject().to_string(), reason)
+    })
 }
 
 /// Whether key and (first) certificate belong together. Anything unreadable does not match.
@@ -124,11 +118,15 @@ pub fn pair_matches(cert_pem: &str, key_pem: &str) -> bool {
 /// Whether the (first) certificate was signed by one of the CAs in `ca_pem`. Dates are not checked.
 pub fn signed_by(cert_pem: &str, ca_pem: &str) -> Result<bool> {
     let certs = pem::certificates("certificate", cert_pem)?;
-    let Some(cert) = certs.first() else {
-        return Ok(false);
-    };
+    certs
+        .first()
+        .map_or(Ok(false), |cert| der_signed_by(cert, ca_pem))
+}
+
+/// [`signed_by`] for one certificate in DER.
+pub fn der_signed_by(certificate: &[u8], ca_pem: &str) -> Result<bool> {
     for ca in pem::certificates("CA certificate", ca_pem)? {
-        if is_signed_by(cert, &ca)? {
+        if is_signed_by(certificate, &ca)? {
             return Ok(true);
         }
     }

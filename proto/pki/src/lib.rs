@@ -3,38 +3,40 @@
 //! The crate does no I/O and does not read the clock. Callers pass in PEM and the current time, so every rule can be
 //! tested with any date.
 
-mod asked;
 mod authority;
+mod capture;
 mod crl;
+mod csr;
 mod der;
 mod error;
-mod hot;
 mod identity;
 mod inspect;
 mod key;
 mod leaf;
-mod look;
 mod name;
 mod pem;
 mod pinned;
 mod reissue;
+mod reloadable;
+mod renewal;
 mod request;
 mod revoked;
 mod seal;
-mod slots;
 mod tls;
 
-pub use asked::{Asked, inspect_request};
 pub use authority::{Authority, SKEW, spki_pin_of_cert_der, spki_pin_of_cert_pem};
+pub use capture::{Presented, look_config};
+pub use csr::{CsrContents, inspect_request};
 pub use error::{PkiError, Result};
-pub use hot::Hot;
 pub use identity::{Identity, Role};
-pub use inspect::{CertificateInfo, inspect_der, inspect_pem, pair_matches, signed_by};
+pub use inspect::{
+    CertificateInfo, der_signed_by, inspect_der, inspect_pem, pair_matches, signed_by,
+};
 pub use leaf::{Issued, IssuedWithKey, Leaf, Usage};
-pub use look::{Presented, der_signed_by, look_config};
 pub use name::Name;
+pub use reloadable::Hot;
+pub use renewal::{is_due, renew_at};
 pub use request::KeyRequest;
-pub use slots::{is_due, renew_at};
 pub use tls::{
     OPERATOR, TlsMaterial, anonymous_client_config, client_config, enroll_server_config,
     mutual_server_config, pinned_client_config, plain_https_client_config, provider,

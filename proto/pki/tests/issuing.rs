@@ -16,13 +16,6 @@ fn seconds(at: SystemTime) -> u64 {
     at.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs()
 }
 
-fn names(texts: &[&str]) -> Vec<Name> {
-    texts
-        .iter()
-        .map(|text| Name::parse(text).unwrap())
-        .collect()
-}
-
 #[test]
 fn requested_names_and_extensions_are_ignored() {
     let ca = authority("ca 1");

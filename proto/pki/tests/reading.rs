@@ -7,13 +7,6 @@ use common::*;
 use quorate_pki::{Authority, Identity, KeyRequest, Leaf, Name, inspect_pem};
 use rcgen::{CertificateParams, KeyPair, SanType};
 
-fn names(texts: &[&str]) -> Vec<Name> {
-    texts
-        .iter()
-        .map(|text| Name::parse(text).unwrap())
-        .collect()
-}
-
 #[test]
 fn names_are_compared_exactly() {
     let ca = authority("ca 1");

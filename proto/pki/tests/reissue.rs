@@ -3,13 +3,9 @@
 
 mod common;
 
-use common::{DAY, authority, now, openssl};
-use quorate_pki::{Authority, Leaf, Name, Usage, inspect_pem, pair_matches, signed_by};
+use common::{DAY, authority, names, now, openssl};
+use quorate_pki::{Authority, Leaf, Usage, inspect_pem, pair_matches, signed_by};
 use std::fs;
-
-fn names(texts: &[&str]) -> Vec<Name> {
-    texts.iter().map(|it| Name::parse(it).unwrap()).collect()
-}
 
 #[test]
 fn keeps_subject_usages_and_key() {

@@ -26,6 +26,10 @@ pub fn authority(name: &str) -> Authority {
     Authority::create(name, DAY * 365, now() - DAY * 30).unwrap()
 }
 
+pub fn names(texts: &[&str]) -> Vec<Name> {
+    texts.iter().map(|it| Name::parse(it).unwrap()).collect()
+}
+
 pub fn server_leaf() -> Leaf {
     Leaf {
         common_name: "coordinator".to_owned(),

@@ -9,7 +9,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::{PkiError, Result, pem, tls};
+use crate::{PkiError, Result, tls};
 
 /// What a server presented in a handshake that used [`look_config`].
 #[derive(Clone, Debug, Default)]
@@ -41,16 +41,6 @@ pub fn look_config() -> Result<(ClientConfig, Presented)> {
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok((config, presented))
-}
-
-/// [`crate::signed_by`] for one certificate in DER.
-pub fn der_signed_by(certificate: &[u8], ca_pem: &str) -> Result<bool> {
-    for ca in pem::certificates("CA certificate", ca_pem)? {
-        if crate::inspect::is_signed_by(certificate, &ca)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 #[derive(Debug)]
