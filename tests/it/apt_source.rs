@@ -33,10 +33,14 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     // A source signed with another key is rejected, and the error quotes apt.
     fleet.write_file(KEY, &another_key()?)?;
     let output = fleet.try_apply(&text, FORM)?;
-    let said = format!("{}{}", output.stdout, output.stderr);
-    ensure!(output.status == 1, "ended with {}: {said}", output.status);
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    ensure!(
+        output.status == 1,
+        "ended with {}: {printed}",
+        output.status
+    );
     for part in ["n1", "NO_PUBKEY", "install.apt.key"] {
-        ensure!(said.contains(part), "no {part:?} in: {said}");
+        ensure!(printed.contains(part), "no {part:?} in: {printed}");
     }
     let installed = n1.run(["dpkg-query", "--show", "etcd-server"])?;
     ensure!(!installed.success(), "installed: {}", installed.stdout);

@@ -86,10 +86,13 @@ fn file(fleet: &Fleet, members: &[&str], workers: &[&str], more: &str) -> Result
 fn fails_with(fleet: &Fleet, text: &str, words: &[&str]) -> Result<()> {
     let start = Instant::now();
     let output = fleet.try_apply(text, FORM)?;
-    let said = format!("{}{}", output.stdout, output.stderr);
-    println!("×{}", said.rsplit('×').next().unwrap_or_default());
-    let explained = words.iter().all(|it| said.contains(it));
-    ensure!(output.status == 1 && explained, "no {words:?} in: {said}");
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    println!("×{}", printed.rsplit('×').next().unwrap_or_default());
+    let explained = words.iter().all(|it| printed.contains(it));
+    ensure!(
+        output.status == 1 && explained,
+        "no {words:?} in: {printed}"
+    );
     ensure!(start.elapsed() < 3 * SOON, "it failed too late");
     Ok(())
 }
@@ -122,11 +125,11 @@ fn system_workloads(fleet: &Fleet) -> Result<String> {
 }
 
 fn form_without_addons(fleet: &Fleet) -> Result<()> {
-    let said = fleet
+    let printed = fleet
         .apply(&file(fleet, &["n1"], &[], WITHOUT_ADDONS)?, FORM)?
         .stderr;
-    let plan = said.split("Quorum").next().unwrap_or_default();
-    ensure!(plan.contains("add-ons"), "the plan ends early: {said}");
+    let plan = printed.split("Quorum").next().unwrap_or_default();
+    ensure!(plan.contains("add-ons"), "the plan ends early: {printed}");
     let workloads = system_workloads(fleet)?;
     ensure!(workloads == "daemonset.apps/lab-cni\n", "{workloads}");
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)

@@ -5,7 +5,7 @@ use crate::rotation::{ANSWERED, CLUSTER, MEMBERS, SOME};
 use anyhow::{Context, Result, ensure};
 use quorate_pki::{Authority, inspect_pem};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::load::{Access, Load, Target, serves_as, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures, serves_as};
 use quorate_tests::product::{Fleet, endpoint};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ pub fn serials(fleet: &Fleet, cluster: &str) -> Result<BTreeMap<(String, String)
 }
 
 /// Checks that every serial number has changed.
-pub fn all_new(
+pub fn ensure_all_renewed(
     before: &BTreeMap<(String, String), String>,
     after: &BTreeMap<(String, String), String>,
 ) -> Result<()> {
@@ -115,7 +115,7 @@ fn renews_automatically(fleet: &Fleet) -> Result<()> {
 }
 
 /// Requires three members behind the endpoint `one`.
-pub fn change_while_clients_call(fleet: &Fleet, access: &Access, one: &Target) -> Result<()> {
+pub fn change_under_load(fleet: &Fleet, access: &Access, one: &Target) -> Result<()> {
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(one))?;
 
     let before = serials(fleet, CLUSTER)?;
@@ -124,7 +124,7 @@ pub fn change_while_clients_call(fleet: &Fleet, access: &Access, one: &Target) -
         "server, peer and client of three: {before:?}"
     );
     change(fleet, &["renew"])?;
-    all_new(&before, &serials(fleet, CLUSTER)?)?;
+    ensure_all_renewed(&before, &serials(fleet, CLUSTER)?)?;
     load.answered(SOME, ANSWERED)?;
 
     ensure_san(fleet, access, NAME, false)?;
@@ -132,14 +132,14 @@ pub fn change_while_clients_call(fleet: &Fleet, access: &Access, one: &Target) -
     ensure_san(fleet, access, NAME, true)?;
     change(fleet, &["set-names", "--drop", NAME])?;
     ensure_san(fleet, access, NAME, false)?;
-    endpoint::wait_in_line(fleet, CLUSTER, one)?;
+    endpoint::wait_converged(fleet, CLUSTER, one)?;
 
     renews_automatically(fleet)?;
     load.answered(SOME, ANSWERED)?;
 
     let counts = load.finish()?;
     println!("{counts}");
-    unharmed(&counts, SOME)?;
+    ensure_no_failures(&counts, SOME)?;
 
     // Restore an old certificate by hand. The write is not atomic, so the load has been stopped.
     let n2 = fleet.node("n2")?;
@@ -149,7 +149,7 @@ pub fn change_while_clients_call(fleet: &Fleet, access: &Access, one: &Target) -
     n2.write(&format!("{folder}/server.crt"), old, 0o644)?;
     eventually(ANSWERED, "the stale certificate to be detected", || {
         let shown = endpoint::show(fleet, CLUSTER)?;
-        Ok((endpoint::in_line(&shown, one).is_err()).then_some(()))
+        Ok((endpoint::is_converged(&shown, one).is_err()).then_some(()))
     })?;
     endpoint::change(fleet, CLUSTER, &["repair"])?;
     ensure_san(fleet, access, NAME, true)

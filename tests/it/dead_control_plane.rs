@@ -1,7 +1,7 @@
 //! The effect on pods when the coordinator, the load balancer or the etcd leader dies.
 
 use crate::dead_kubernetes::{
-    BACK, ELSEWHERE, armed, placed, run_on_one, running, taken_back, with_policy,
+    BACK, FAILOVER, placed, run_on_one, running, wait_self_fencing, wait_untainted, with_policy,
 };
 use crate::formation::hosts;
 use crate::kubernetes::{FORM, all_ready, fleet};
@@ -24,7 +24,7 @@ fn pods_outlive_the_coordinator_the_load_balancer_and_a_control_plane() -> Resul
     let text = kubernetes::file(&fleet, "prod", &["n1", "n2", "n3"], &["w1"], Some("lb"))?;
     fleet.apply(&with_policy(&text, "{policy: fence}"), FORM)?;
     all_ready(&fleet, &ALL)?;
-    armed(&fleet)?;
+    wait_self_fencing(&fleet)?;
 
     // Schedule the pods on a control plane other than n1, which this test queries.
     let n1 = fleet.node("n1")?;
@@ -37,14 +37,14 @@ fn pods_outlive_the_coordinator_the_load_balancer_and_a_control_plane() -> Resul
     fleet.node(&dies)?.power_cut()?;
     let died = Instant::now();
     let what = format!("the pods of {dies}, which led etcd, to run elsewhere");
-    let took = eventually(ELSEWHERE * 2, &what, || {
+    let took = eventually(FAILOVER * 2, &what, || {
         let nodes = placed(n1)?;
         Ok((!nodes.contains(&dies)).then(|| died.elapsed()))
     })?;
     println!("{what} took {:.1} s", took.as_secs_f64());
-    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
+    ensure!(took <= FAILOVER, "failover exceeded the documented limit");
     fleet.node(&dies)?.boot()?;
-    taken_back(&fleet, &dies)?;
+    wait_untainted(&fleet, &dies)?;
     all_ready(&fleet, &ALL)
 }
 
@@ -78,7 +78,7 @@ fn coordinator_and_load_balancer_die(fleet: &Fleet) -> Result<()> {
     fleet.coordinator.boot()?;
     fleet.wait_health("prod", "healthy", BACK)?;
     all_ready(fleet, &ALL)?;
-    armed(fleet)
+    wait_self_fencing(fleet)
 }
 
 /// The kubelet's start time (fencing stops it before any pod), and the running containers.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// The documented limit from a power loss until the pods run on another node.
-pub const ELSEWHERE: Duration = Duration::from_secs(30);
+pub const FAILOVER: Duration = Duration::from_secs(30);
 /// Time for a machine to boot, its kubelet to start and its old pods to terminate.
 pub const BACK: Duration = Duration::from_secs(150);
 
@@ -117,7 +117,7 @@ pub fn detail(fleet: &Fleet, node: &str) -> Result<String> {
         .to_owned())
 }
 
-pub fn taken_back(fleet: &Fleet, node: &str) -> Result<()> {
+pub fn wait_untainted(fleet: &Fleet, node: &str) -> Result<()> {
     let n1 = fleet.node("n1")?;
     eventually(BACK, &format!("{node} to be untainted"), || {
         let taints =
@@ -133,12 +133,12 @@ pub fn taken_back(fleet: &Fleet, node: &str) -> Result<()> {
 /// Waits until both pods run on `to`, and returns the time elapsed since `since`.
 pub fn moved(fleet: &Fleet, to: &str, since: Instant) -> Result<Duration> {
     let n1 = fleet.node("n1")?;
-    let mut said = Value::Null;
-    eventually(ELSEWHERE * 2, &format!("the pods to run on {to}"), || {
+    let mut printed = Value::Null;
+    eventually(FAILOVER * 2, &format!("the pods to run on {to}"), || {
         let waits = fleet.status("prod")?["waiting_on"].clone();
-        if waits != said {
+        if waits != printed {
             println!("{:5.1} s {waits}", since.elapsed().as_secs_f64());
-            said = waits;
+            printed = waits;
         }
         let nodes = placed(n1)?;
         Ok(nodes.iter().all(|it| it == to).then(|| since.elapsed()))
@@ -171,12 +171,12 @@ fn pods_of_a_dead_worker_run_elsewhere_within_thirty_seconds() -> Result<()> {
         "{dies} lost its power: its pods ran on {lives} after {:.1} s",
         took.as_secs_f64()
     );
-    let said = detail(&fleet, &dies)?;
-    ensure!(said.contains("out of service"), "{said}");
-    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
+    let printed = detail(&fleet, &dies)?;
+    ensure!(printed.contains("out of service"), "{printed}");
+    ensure!(took <= FAILOVER, "failover exceeded the documented limit");
 
     fleet.node(&dies)?.boot()?;
-    taken_back(&fleet, &dies)?;
+    wait_untainted(&fleet, &dies)?;
     println!("{dies} was untainted");
     let nodes = placed(fleet.node("n1")?)?;
     ensure!(
@@ -189,7 +189,7 @@ fn pods_of_a_dead_worker_run_elsewhere_within_thirty_seconds() -> Result<()> {
 }
 
 /// Waits until every node has accepted the self-fencing settings.
-pub fn armed(fleet: &Fleet) -> Result<()> {
+pub fn wait_self_fencing(fleet: &Fleet) -> Result<()> {
     eventually(BACK, "all nodes to enable self-fencing", || {
         let waits = fleet.status("prod")?["waiting_on"].clone();
         ensure!(waits.as_array().is_some_and(Vec::is_empty), "{waits}");
@@ -199,13 +199,13 @@ pub fn armed(fleet: &Fleet) -> Result<()> {
 
 /// A partitioned node stops its pods before they start elsewhere, so they never run twice. The same time limit applies.
 fn partitioned_node_fences_itself(fleet: &Fleet, cut: &str, other: &str) -> Result<()> {
-    armed(fleet)?;
+    wait_self_fencing(fleet)?;
     let (n1, host) = (fleet.node("n1")?, fleet.node(cut)?);
     ensure!(!running(host)?.is_empty(), "nothing runs on {cut}");
     host.cut()?;
     let since = Instant::now();
     let mut twice = None;
-    let stopped = eventually(ELSEWHERE * 2, &format!("the pods on {cut} to stop"), || {
+    let stopped = eventually(FAILOVER * 2, &format!("the pods on {cut} to stop"), || {
         // The order matters: a pod seen running elsewhere must not be seen here afterwards.
         let elsewhere = placed(n1).is_ok_and(|nodes| nodes.iter().any(|it| it == other));
         let here = running(host)?;
@@ -223,7 +223,7 @@ fn partitioned_node_fences_itself(fleet: &Fleet, cut: &str, other: &str) -> Resu
     let took = moved(fleet, other, since)?;
     println!("and ran on {other} after {:.1} s", took.as_secs_f64());
     ensure!(running(host)?.is_empty(), "they run on {cut} again");
-    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
+    ensure!(took <= FAILOVER, "failover exceeded the documented limit");
 
     // After a reboot during the partition, neither the kubelet nor any pod starts.
     host.power_cut()?;
@@ -235,7 +235,7 @@ fn partitioned_node_fences_itself(fleet: &Fleet, cut: &str, other: &str) -> Resu
     let kubelet = host.run(["systemctl", "is-active", "kubelet"])?;
     ensure!(!kubelet.success(), "its kubelet runs: {}", kubelet.stdout);
     host.heal()?;
-    taken_back(fleet, cut)?;
+    wait_untainted(fleet, cut)?;
     all_ready(fleet, &["n1", "w1", "w2"])?;
     println!("{cut} was untainted");
     Ok(())
@@ -254,7 +254,7 @@ fn a_worker_that_stays_dead_is_removed_automatically() -> Result<()> {
     let policy = "{policy: purge, purgeAfter: 5m, minHealthyWorkers: 1}";
     fleet.apply(&with_policy(&text, policy), FORM)?;
     all_ready(&fleet, &["n1", "w1", "w2"])?;
-    armed(&fleet)?;
+    wait_self_fencing(&fleet)?;
     let goes = run_on_one(&fleet, false)?;
     let stays = other(&goes);
     fleet.node(&goes)?.power_cut()?;

@@ -1,7 +1,7 @@
 //! Moves the CSI volume of a dead node, which Kubernetes alone would keep attached for six minutes. Controllers and
 //! kubelets are real. The test acts as the driver's attacher, and nothing is mounted.
 
-use crate::dead_kubernetes::{BACK, ELSEWHERE, armed, with_policy};
+use crate::dead_kubernetes::{BACK, FAILOVER, wait_self_fencing, with_policy};
 use crate::kubernetes::{FORM, all_ready, fleet};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -40,7 +40,7 @@ fn the_volume_of_a_dead_worker_is_attached_elsewhere() -> Result<()> {
     let text = kubernetes::file(&fleet, "prod", &ALL[..1], &ALL[1..], None)?;
     fleet.apply(&with_policy(&text, "{policy: fence}"), FORM)?;
     all_ready(&fleet, &ALL)?;
-    armed(&fleet)?;
+    wait_self_fencing(&fleet)?;
     let n1 = fleet.node("n1")?;
     n1.write("/root/workload.yaml", WORKLOAD, 0o644)?;
     kubectl(n1, &["apply", "-f", "/root/workload.yaml"])?;
@@ -54,7 +54,7 @@ fn the_volume_of_a_dead_worker_is_attached_elsewhere() -> Result<()> {
     })?;
     let took = died.elapsed();
     println!("the volume left {dies} after {:.1} s", took.as_secs_f64());
-    ensure!(took <= ELSEWHERE, "failover exceeded the documented limit");
+    ensure!(took <= FAILOVER, "failover exceeded the documented limit");
     Ok(())
 }
 
@@ -86,6 +86,6 @@ fn attach(n1: &Host) -> Result<Option<String>> {
     )?;
     let node = attachments(n1, "{.items[0].spec.nodeName}")?;
     let path = "jsonpath={.status.volumesInUse}{.status.volumesAttached}";
-    let said = kubectl(n1, &["get", "node", &node, "-o", path])?;
-    Ok((said.matches("disks.lab.example").count() == 2).then_some(node))
+    let printed = kubectl(n1, &["get", "node", &node, "-o", path])?;
+    Ok((printed.matches("disks.lab.example").count() == 2).then_some(node))
 }

@@ -47,11 +47,11 @@ pub fn plan_names_mistakes(fleet: &Fleet) -> Result<()> {
         ),
     ] {
         let text = file_with(fleet, &cluster_configuration(fields))?;
-        let said = fails(
+        let printed = fails(
             fleet,
             &["plan", "-f", &fleet.write_file("mistake.yaml", &text)?],
         )?;
-        ensure!(said.contains(named), "{fields}: {said}");
+        ensure!(printed.contains(named), "{fields}: {printed}");
     }
     Ok(())
 }
@@ -74,9 +74,12 @@ pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
     );
 
     let start = Instant::now();
-    let said = fails(fleet, &apply)?;
-    println!("apply failed after {:.0?}:\n{said}", start.elapsed());
-    ensure!(said.contains(CRASH) && !said.contains("crictl"), "{said}");
+    let printed = fails(fleet, &apply)?;
+    println!("apply failed after {:.0?}:\n{printed}", start.elapsed());
+    ensure!(
+        printed.contains(CRASH) && !printed.contains("crictl"),
+        "{printed}"
+    );
     ensure!(start.elapsed() < 2 * SOON, "it failed too late");
 
     let operations = fleet.json(&["operation", "list"])?;
@@ -95,10 +98,10 @@ pub fn pending_settings_are_named(fleet: &Fleet) -> Result<()> {
     let changed = with_api_server_flag(fleet, "audit-log-maxage")?;
     for _ in 0..2 {
         let output = fleet.try_apply(&changed, FORM)?;
-        let said = output.stdout + &output.stderr;
+        let printed = output.stdout + &output.stderr;
         ensure!(
-            !said.contains(UP_TO_DATE) && said.contains(PENDING),
-            "{said}"
+            !printed.contains(UP_TO_DATE) && printed.contains(PENDING),
+            "{printed}"
         );
     }
     let output = fleet.apply(&file(fleet)?, FORM)?;

@@ -64,8 +64,7 @@ fn returns_without_an_agent(fleet: &Fleet) -> Result<()> {
         lb.ok(["systemctl", "is-active", "haproxy"]).map(Some)
     })?;
     lb.ok(["systemctl", "start", "quorate-agent"])?;
-    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(begun.trim(), FORM)?;
     // It was the only load balancer, so clients saw a gap.
     let operations = fleet.json(&["operation", "list"])?;
     let shown = &operations["operations"][0]["measured"];

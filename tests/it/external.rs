@@ -6,7 +6,7 @@ use crate::rotation::{ANSWERED, CLUSTER, MEMBERS, SOME, move_clients};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::haproxy::{self, Listener};
-use quorate_tests::product::load::{Access, Load, Target, certificate, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, certificate, ensure_no_failures};
 use quorate_tests::product::{Fleet, endpoint, etcd, file};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const NOTICED: Duration = Duration::from_secs(90);
 const RIGHT: u16 = 2379;
 const SILENT: u16 = 7001;
 const WITHOUT_N3: u16 = 7002;
-const ELSEWHERE: u16 = 7003;
+const OTHER_CLUSTER: u16 = 7003;
 const TERMINATING: u16 = 7004;
 const UNCHECKED: u16 = 7005;
 const SECOND: u16 = 7006;
@@ -59,7 +59,7 @@ impl Fixture {
         let listeners = [
             Listener::right(RIGHT, &members),
             Listener::right(WITHOUT_N3, &members[..2]),
-            Listener::right(ELSEWHERE, &[solo]),
+            Listener::right(OTHER_CLUSTER, &[solo]),
             Listener {
                 terminates: true,
                 ..Listener::right(TERMINATING, &members)
@@ -86,11 +86,14 @@ impl Fixture {
     /// Checks that a rotation to this port is refused with these words and changes nothing.
     fn refused(&self, access: &Access, members: &[&str], port: u16, why: &[&str]) -> Result<()> {
         let before = self.certificates(access, members)?;
-        let said = endpoint::refused_external(&self.fleet, CLUSTER, &self.at(port))?;
+        let printed = endpoint::refused_external(&self.fleet, CLUSTER, &self.at(port))?;
         for words in why {
-            ensure!(said.contains(words), "{port}: no {words:?} in: {said}");
+            ensure!(
+                printed.contains(words),
+                "{port}: no {words:?} in: {printed}"
+            );
         }
-        println!("{port}: {said}");
+        println!("{port}: {printed}");
         let shown = endpoint::show(&self.fleet, CLUSTER)?;
         ensure!(shown["rotation"].is_null(), "{port}: {shown:#}");
         let endpoint = &shown["endpoint"];
@@ -129,15 +132,15 @@ fn forms_only_once_all_backends_are_listed(fixture: &Fixture) -> Result<()> {
     let members = hosts(fleet, &MEMBERS)?;
     haproxy::serve(&fixture.balancer, &[Listener::right(RIGHT, &members[..2])])?;
     let output = fleet.try_apply(&text, FORM)?;
-    let said = format!("{}{}", output.stdout, output.stderr);
+    let printed = format!("{}{}", output.stdout, output.stderr);
     ensure!(
-        output.status == 1 && said.contains("never leads to n3"),
-        "apply ended with {}: {said}",
+        output.status == 1 && printed.contains("never leads to n3"),
+        "apply ended with {}: {printed}",
         output.status
     );
     haproxy::serve(&fixture.balancer, &[Listener::right(RIGHT, &members)])?;
     fleet.apply(&text, FORM)?;
-    endpoint::wait_in_line(fleet, CLUSTER, &fixture.at(RIGHT))?;
+    endpoint::wait_converged(fleet, CLUSTER, &fixture.at(RIGHT))?;
     let through = format!("https://{}", fixture.at(RIGHT));
     etcd::put(members[0], Some(&through), "through", "somebody else's")?;
     ensure!(etcd::get(members[1], None, "through")? == "somebody else's");
@@ -148,7 +151,7 @@ fn wrong_ones_are_refused(fixture: &Fixture, access: &Access) -> Result<()> {
     for (port, why) in [
         (SILENT, "nothing listens there"),
         (WITHOUT_N3, "never leads to n3"),
-        (ELSEWHERE, "leads to another cluster"),
+        (OTHER_CLUSTER, "leads to another cluster"),
         (TERMINATING, "does not pass TLS through"),
     ] {
         fixture.refused(access, &MEMBERS, port, &[why])?;
@@ -159,7 +162,7 @@ fn wrong_ones_are_refused(fixture: &Fixture, access: &Access) -> Result<()> {
 /// A load balancer without health checks keeps forwarding to a dead member.
 fn with_a_dead_member(fixture: &Fixture, access: &Access, dead: &Host) -> Result<()> {
     let fleet = &fixture.fleet;
-    fleet.dies_with_a_word(dead)?;
+    fleet.stop_agent_and_cut_power(dead)?;
     eventually(
         NOTICED,
         &format!("{dead} to be reported as disconnected"),
@@ -184,9 +187,9 @@ pub fn moves(fleet: &Fleet, access: &Access, from: &Target, to: &Target) -> Resu
     move_clients(fleet, &load, from, to)?;
     endpoint::change(fleet, CLUSTER, &["drop"])?;
     endpoint::finish(fleet, &operation)?;
-    endpoint::wait_in_line(fleet, CLUSTER, to)?;
+    endpoint::wait_converged(fleet, CLUSTER, to)?;
     load.answered(SOME, ANSWERED)?;
     let counts = load.finish()?;
     println!("{from} -> {to}: {counts}");
-    unharmed(&counts, SOME)
+    ensure_no_failures(&counts, SOME)
 }

@@ -46,9 +46,9 @@ fn an_external_load_balancer_serves_control_planes() -> Result<()> {
         (WITHOUT_N3, "never leads to n3"),
         (TERMINATING, "does not pass TLS through"),
     ] {
-        let said = endpoint::refused_external(&fleet, CLUSTER, &at(port))?;
-        ensure!(said.contains(why), "{port}: no {why:?} in: {said}");
-        endpoint::wait_in_line(&fleet, CLUSTER, &at(RIGHT))?;
+        let printed = endpoint::refused_external(&fleet, CLUSTER, &at(port))?;
+        ensure!(printed.contains(why), "{port}: no {why:?} in: {printed}");
+        endpoint::wait_converged(&fleet, CLUSTER, &at(RIGHT))?;
     }
     let access = Access::kubernetes(members[0])?;
     moves(&fleet, &access, &at(RIGHT), &at(SECOND))?;

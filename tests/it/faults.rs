@@ -3,9 +3,9 @@
 use crate::formation::{FORM, fleet, held_voters, hosts};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::faults;
+use quorate_tests::faults::case::{Case, Moment};
+use quorate_tests::faults::inject::Fault;
 use quorate_tests::faults::operation::Operation;
-use quorate_tests::faults::place::{Moment, Place};
-use quorate_tests::faults::strike::Strike;
 use quorate_tests::lab::eventually;
 use quorate_tests::product::observer::Observer;
 use quorate_tests::product::{Fleet, etcd, file};
@@ -24,24 +24,11 @@ pub fn begin(fleet: &Fleet, text: &str) -> Result<String> {
         output.stdout,
         output.stderr
     );
-    let operations = fleet.json(&["operation", "list"])?;
-    Ok(operations["operations"][0]["id"]
-        .as_str()
-        .context("no operation")?
-        .to_owned())
+    fleet.newest_operation()
 }
 
 pub fn finish(fleet: &Fleet, operation: &str) -> Result<()> {
-    let output = fleet.quorate_output(&["operation", "watch", operation], FORM)?;
-    ensure!(
-        output.success(),
-        "the operation ended with {}:\n{}{}\n{}",
-        output.status,
-        output.stdout,
-        output.stderr,
-        fleet.journals()
-    );
-    Ok(())
+    fleet.wait_operation(operation, FORM)
 }
 
 fn no_violations(observer: Observer) -> Result<()> {
@@ -88,17 +75,17 @@ fn two_clients_applying_at_once(fleet: &Fleet) -> Result<()> {
         [first, second].map(|output| output.map_err(|_| anyhow::anyhow!("a client panicked")));
     for output in outputs {
         let output = output??;
-        let said = format!("{}{}", output.stdout, output.stderr);
+        let printed = format!("{}{}", output.stdout, output.stderr);
         // A file may be replaced until the cluster has formed, and the other client has done so.
-        let corrected = output.status == 1 && said.contains("prod: superseded");
+        let corrected = output.status == 1 && printed.contains("prod: superseded");
         // Exit code 5: refused, because the other client was first.
         ensure!(
             corrected || matches!(output.status, 0 | 5),
-            "{}: {said}",
+            "{}: {printed}",
             output.status
         );
     }
-    // Whoever was refused applies again.
+    // Apply the larger file again, in case it was refused.
     fleet.apply(&three, FORM)?;
     held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
     no_violations(observer)
@@ -168,14 +155,14 @@ fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
     let host = &fleet.coordinator;
     let mut watch = host.spawn(["quorate", "operation", "watch", operation])?;
     eventually(CLI_TIMEOUT, "the watch to show something", || {
-        Ok((!watch.said()?.is_empty()).then_some(()))
+        Ok((!watch.printed()?.is_empty()).then_some(()))
     })?;
     // The daemon has the same name, and is older.
     host.ok(["pkill", "--newest", "--exact", "--signal", "INT", "quorate"])?;
     let code = watch.wait(CLI_TIMEOUT)?;
-    let said = watch.said()?;
+    let printed = watch.printed()?;
     let back = format!("the operation goes on: quorate operation watch {operation}");
-    ensure!(code == 6 && said.contains(&back), "{code}: {said}");
+    ensure!(code == 6 && printed.contains(&back), "{code}: {printed}");
     Ok(())
 }
 
@@ -184,15 +171,15 @@ fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
-    faults::some(&[
-        Place::new(
-            Strike::CoordinatorKilledAtSyncs,
+    faults::run_cases(&[
+        Case::new(
+            Fault::CoordinatorKilledAtSyncs,
             Operation::Form,
             Moment::Write(3),
         ),
-        Place::new(Strike::OrdersMangled, Operation::Join, Moment::Throughout),
-        Place::new(
-            Strike::CoordinatorKilledAtSyncs,
+        Case::new(Fault::OrdersMangled, Operation::Join, Moment::Throughout),
+        Case::new(
+            Fault::CoordinatorKilledAtSyncs,
             Operation::Rotate,
             Moment::Write(1),
         ),

@@ -44,8 +44,8 @@ pub fn held_voters(host: &Host, names: &[&str]) -> Result<()> {
 
 /// The message goes to standard error, because it is not data.
 pub fn says_nothing_to_do(output: &Output) -> Result<()> {
-    let said = format!("{}{}", output.stdout, output.stderr);
-    ensure!(said.contains("othing to do"), "it said: {said:?}");
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    ensure!(printed.contains("othing to do"), "it said: {printed:?}");
     Ok(())
 }
 
@@ -68,7 +68,7 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
             .run(["test", "-e", "/etc/quorate/etcd/etcd.env"])?
             .success()
     );
-    preflight::all_is_told_and_nothing_touched(&fleet, &text)?;
+    preflight::reports_all_and_changes_nothing(&fleet, &text)?;
 
     fleet.apply(&text, FORM)?;
     held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
@@ -94,7 +94,7 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
     fleet.add(&["n4", "n5"])?;
     let all = ["n1", "n2", "n3", "n4", "n5"];
     let text = behind_lb(&fleet, &all)?;
-    preflight::newcomers_let_members_in(&fleet, &text, &["n1", "n2", "n3"])?;
+    preflight::blocked_peer_port_is_reported(&fleet, &text, &["n1", "n2", "n3"])?;
     held_voters(fleet.node("n5")?, &all)?;
     ensure!(etcd::get(fleet.node("n5")?, None, "through")? == "the load balancer");
     let status = fleet.wait_health("prod", "healthy", Duration::from_secs(60))?;
@@ -102,8 +102,8 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
     balanced(&fleet, &all)?;
     extra_frontends_serve(&fleet)?;
     original_haproxy_config_is_kept(&fleet)?;
-    orphans::cleaned_or_shown(&fleet, &text, &all)?;
-    secrets::stay_where_they_belong(&fleet)?;
+    orphans::removed_or_reported(&fleet, &text, &all)?;
+    secrets::ensure_no_leaks(&fleet)?;
     drill::of_etcd(&fleet)?;
     agents_are_small(&fleet)?;
     agents_listen_nowhere(&fleet)?;

@@ -34,7 +34,7 @@ fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
     fleet.apply(&text(&one), FORM)?;
     held_voters(members[0], &MEMBERS)?;
     on_ipv6(&fleet, &members)?;
-    endpoint::wait_in_line(&fleet, CLUSTER, &one)?;
+    endpoint::wait_converged(&fleet, CLUSTER, &one)?;
     through(&members, &one, "first")?;
 
     let access = Access::etcd(&fleet, CLUSTER)?;
@@ -45,7 +45,7 @@ fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
     }
     endpoint::change(&fleet, CLUSTER, &["drop"])?;
     endpoint::finish(&fleet, &operation)?;
-    endpoint::wait_in_line(&fleet, CLUSTER, &two)?;
+    endpoint::wait_converged(&fleet, CLUSTER, &two)?;
     for member in &members {
         let at = SocketAddr::from((member.ip6(), 2379));
         let serves = |name: &str| serves_as(&fleet.lab, &access, at, name);
@@ -58,7 +58,7 @@ fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
     through(&members, &two, "second")?;
     // Update the file to the new endpoint.
     fleet.apply(&text(&two), FORM)?;
-    endpoint::wait_in_line(&fleet, CLUSTER, &two)
+    endpoint::wait_converged(&fleet, CLUSTER, &two)
 }
 
 /// A value written through the load balancer can be read from every member.
@@ -116,7 +116,7 @@ fn control_planes_form_on_ipv6_alone() -> Result<()> {
     fleet.apply(&text, real::FORM)?;
     held_voters(fleet.node("n1")?, &MEMBERS)?;
     all_ready(&fleet, &MEMBERS)?;
-    let said = |what: &[&str]| kubernetes::kubectl(fleet.node("n2")?, what);
+    let printed = |what: &[&str]| kubernetes::kubectl(fleet.node("n2")?, what);
     let service = [
         "get",
         "service",
@@ -124,13 +124,13 @@ fn control_planes_form_on_ipv6_alone() -> Result<()> {
         "-o",
         "jsonpath={.spec.clusterIP}",
     ];
-    let service = said(&service)?;
+    let service = printed(&service)?;
     ensure!(
         service.parse::<Ipv6Addr>().is_ok(),
         "the API is at {service}"
     );
     let addresses = "jsonpath={.items[*].status.addresses[?(@.type==\"InternalIP\")].address}";
-    let addresses = said(&["get", "nodes", "-o", addresses])?;
+    let addresses = printed(&["get", "nodes", "-o", addresses])?;
     for node in &fleet.nodes {
         let address = node.ip6().to_string();
         let mut known = addresses.split_whitespace();

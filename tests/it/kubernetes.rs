@@ -102,7 +102,7 @@ fn three_control_planes_a_worker_and_a_load_balancer() -> Result<()> {
     ensure!(taints.contains("tier"), "{taints}");
     user_settings_are_applied(&fleet, &["n1", "n2", "n3"])?;
     etcd_needs_its_data(&fleet, &["n1", "n2", "n3"])?;
-    secrets::stay_where_they_belong(&fleet)?;
+    secrets::ensure_no_leaks(&fleet)?;
 
     // Create a user's kubeconfig and use it through the load balancer.
     fleet.quorate(&["kubeconfig", "prod", "-f", "/root/kubeconfig"])?;
@@ -271,14 +271,11 @@ fn begin_three(fleet: &Fleet) -> Result<String> {
     let three = kubernetes::file(fleet, "prod", &["n1", "n2", "n3"], &[], None)?;
     let path = fleet.write_file("three.yaml", &three)?;
     fleet.quorate(&["apply", "-f", &path, "--yes", "--no-wait"])?;
-    let operations = fleet.json(&["operation", "list"])?;
-    let id = operations["operations"][0]["id"].as_str();
-    Ok(id.context("no operation")?.to_owned())
+    fleet.newest_operation()
 }
 
 fn three_are_formed(fleet: &Fleet, operation: &str) -> Result<()> {
-    let watched = fleet.quorate_output(&["operation", "watch", operation], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(operation, FORM)?;
     held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
     all_ready(fleet, &["n1", "n2", "n3"])
 }

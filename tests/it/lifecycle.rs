@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::apt::{self, Debian};
 use quorate_tests::lab::{Lab, eventually};
-use quorate_tests::product::load::{Access, Load, Target, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
 use quorate_tests::product::{Fleet, etcd, kubernetes, workload};
 use std::time::{Duration, Instant};
 
@@ -106,7 +106,7 @@ fn rotate_under_load(fleet: &Fleet) -> Result<()> {
     load.handshake_every(10.try_into()?);
     load.answered(SOME, ANSWERED)?;
     rotation::rotate(fleet, &access, &load, &from, &to)?;
-    unharmed(&load.finish()?, SOME)?;
+    ensure_no_failures(&load.finish()?, SOME)?;
     serves(fleet)
 }
 
@@ -118,7 +118,7 @@ fn dead_worker(fleet: &Fleet) -> Result<()> {
     println!("the pods of {dies} ran on {lives} after {took:.0?}");
     workload::answer(fleet.node("n2")?)?;
     fleet.node(&dies)?.boot()?;
-    dead_kubernetes::taken_back(fleet, &dies)?;
+    dead_kubernetes::wait_untainted(fleet, &dies)?;
     serves(fleet)
 }
 
@@ -153,8 +153,7 @@ fn replace_first_control_plane(fleet: &Fleet) -> Result<()> {
     println!("the dead learner was removed after {:.0?}", died.elapsed());
 
     n4.boot()?;
-    let watched = fleet.quorate_output(&["operation", "watch", operation.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(operation.trim(), FORM)?;
     held_voters(n2, &LATER)?;
     all_ready(fleet, &["n2", "n3", "n4", "w1", "w2"])?;
     serves(fleet)

@@ -4,7 +4,7 @@ use crate::formation::FORM;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
-use quorate_tests::product::load::{Access, Load, Target, serves_as, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures, serves_as};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub fn clients_notice_a_wrong_name_and_a_dead_member(fleet: &Fleet) -> Result<()
     let load = Load::start(&fleet.lab, access, std::slice::from_ref(&target))?;
     load.answered(REQUESTS, ANSWERED)?;
     let counts = load.counts();
-    unharmed(&counts, REQUESTS)?;
+    ensure_no_failures(&counts, REQUESTS)?;
     ensure!(
         counts.handshakes >= REQUESTS / 2,
         "too few handshakes: {counts}"
@@ -48,7 +48,7 @@ pub fn clients_notice_a_wrong_name_and_a_dead_member(fleet: &Fleet) -> Result<()
     // etcd restarts automatically, and the clients reconnect.
     load.answered(REQUESTS / 4, ANSWERED)?;
     let counts = load.finish()?;
-    ensure!(unharmed(&counts, 0).is_err());
+    ensure!(ensure_no_failures(&counts, 0).is_err());
     println!("{counts}");
     Ok(())
 }

@@ -2,7 +2,6 @@
 
 mod apt_source;
 mod apt_source_kubernetes;
-mod beginning_anew;
 mod bring_up;
 mod certificates;
 mod dead_control_plane;
@@ -13,6 +12,7 @@ mod drill;
 mod external;
 mod external_kubernetes;
 mod faults;
+mod forget_and_reform;
 mod formation;
 mod ipv6;
 mod kubernetes;

@@ -16,7 +16,7 @@ const CONFIG: &str = "/etc/haproxy/haproxy.cfg";
 const PKI: &str = "/etc/quorate/etcd/pki";
 
 /// Requires a cluster formed from `text`, with these voters behind the load balancer lb.
-pub fn cleaned_or_shown(fleet: &Fleet, text: &str, voters: &[&str]) -> Result<()> {
+pub fn removed_or_reported(fleet: &Fleet, text: &str, voters: &[&str]) -> Result<()> {
     fleet.apply(&format!("{text}{AFTER}"), FORM)?;
     let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
     let url = format!("https://{NOWHERE}:2380");

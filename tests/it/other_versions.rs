@@ -71,8 +71,11 @@ fn needrestart_leaves_etcd_and_haproxy_running() -> Result<()> {
             &format!("cp -a {path} {path}.new; mv {path}.new {path}"),
         )?;
         let needrestart = ["needrestart", "-l", "-r", "a"];
-        let said = host.ok(needrestart)?;
-        ensure!(host.pid_of(name)? == before, "{name} was restarted: {said}");
+        let printed = host.ok(needrestart)?;
+        ensure!(
+            host.pid_of(name)? == before,
+            "{name} was restarted: {printed}"
+        );
 
         // The same command does restart it without the exemption.
         host.ok(["rm", "/etc/needrestart/conf.d/quorate.conf"])?;

@@ -1,6 +1,6 @@
 //! Stopping and starting a whole cluster, in order and by power cuts.
 
-use crate::beginning_anew;
+use crate::forget_and_reform;
 use crate::formation::{FORM, fleet, held_voters, hosts};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -20,7 +20,7 @@ fn a_cluster_survives_power_cuts_and_stops_and_starts() -> Result<()> {
     let fleet = fleet(&ALL)?;
     let members = hosts(&fleet, &MEMBERS)?;
     let text = file::etcd("prod", &members, Some(fleet.node("lb")?));
-    beginning_anew::a_wrong_file_is_refused(&fleet, &text, &members)?;
+    forget_and_reform::a_wrong_file_is_refused(&fleet, &text, &members)?;
     fleet.apply(&text, FORM)?;
     let endpoint = format!("https://{}:2379", fleet.node("lb")?.ip());
     etcd::put(
@@ -49,10 +49,9 @@ fn a_cluster_survives_power_cuts_and_stops_and_starts() -> Result<()> {
         Ok(etcd::get(members[0], None, "acknowledged").ok())
     })?;
     boot(&fleet, &["n3"])?;
-    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(begun.trim(), FORM)?;
     ensure_intact(&fleet, &endpoint, "before the cut")?;
-    beginning_anew::given_up_and_formed_anew(&fleet, &text, &members, &MEMBERS)
+    forget_and_reform::forgets_and_forms_again(&fleet, &text, &members, &MEMBERS)
 }
 
 pub fn cut_all(fleet: &Fleet) -> Result<()> {

@@ -15,20 +15,24 @@ const LISTEN: &str =
 /// Runs an `apply` that must fail, and returns its output.
 fn refused(fleet: &Fleet, text: &str) -> Result<String> {
     let output = fleet.try_apply(text, FORM)?;
-    let said = format!("{}{}", output.stdout, output.stderr);
-    ensure!(output.status == 1, "ended with {}: {said}", output.status);
-    Ok(said)
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    ensure!(
+        output.status == 1,
+        "ended with {}: {printed}",
+        output.status
+    );
+    Ok(printed)
 }
 
-fn ensure_contains(said: &str, all: &[&str]) -> Result<()> {
+fn ensure_contains(printed: &str, all: &[&str]) -> Result<()> {
     for words in all {
-        ensure!(said.contains(words), "no {words:?} in: {said}");
+        ensure!(printed.contains(words), "no {words:?} in: {printed}");
     }
     Ok(())
 }
 
 /// Requires fresh machines n1 to n3 and lb, and a cluster file for them.
-pub fn all_is_told_and_nothing_touched(fleet: &Fleet, text: &str) -> Result<()> {
+pub fn reports_all_and_changes_nothing(fleet: &Fleet, text: &str) -> Result<()> {
     let taken = [(fleet.node("n3")?, "2380"), (fleet.node("lb")?, "8080")];
     let listen = ["perl", "-MIO::Socket::INET", "-e", LISTEN];
     let mut busy = Vec::new();
@@ -37,9 +41,9 @@ pub fn all_is_told_and_nothing_touched(fleet: &Fleet, text: &str) -> Result<()> 
     }
     // Wait until the ports are taken, because a machine that has passed preflight is not checked again.
     wait_listening(&taken, true)?;
-    let said = refused(fleet, text)?;
+    let printed = refused(fleet, text)?;
     ensure_contains(
-        &said,
+        &printed,
         &[
             "port 2380 (etcd peers) is in use by perl",
             "port 8080 (load balancer, statistics) is in use by perl",
@@ -67,15 +71,19 @@ fn wait_listening(ports: &[(&Host, &str)], wanted: bool) -> Result<()> {
 
 /// The measurement writes to a directory in which the agent itself may not write.
 pub fn disks_are_measured(fleet: &Fleet) -> Result<()> {
-    let said = fleet.quorate_output(&["check", "prod", "-o", "json"], SOON)?;
-    ensure_contains(&said.stdout, &["EtcdDiskLatency", "fdatasync takes"])?;
-    ensure!(!said.stdout.contains("cannot measure"), "{}", said.stdout);
+    let printed = fleet.quorate_output(&["check", "prod", "-o", "json"], SOON)?;
+    ensure_contains(&printed.stdout, &["EtcdDiskLatency", "fdatasync takes"])?;
+    ensure!(
+        !printed.stdout.contains("cannot measure"),
+        "{}",
+        printed.stdout
+    );
     Ok(())
 }
 
 /// `text` adds n4 and n5 to `members`, which cannot reach n4. The operation names those members, and continues without
 /// another `apply` once they can.
-pub fn newcomers_let_members_in(fleet: &Fleet, text: &str, members: &[&str]) -> Result<()> {
+pub fn blocked_peer_port_is_reported(fleet: &Fleet, text: &str, members: &[&str]) -> Result<()> {
     let n4 = fleet.node("n4")?;
     n4.ok(["nft", "add table inet own"])?;
     n4.ok([
@@ -88,9 +96,9 @@ pub fn newcomers_let_members_in(fleet: &Fleet, text: &str, members: &[&str]) -> 
     let watch = fleet.coordinator.spawn(words)?;
     let address = n4.ip();
     eventually(SOON, "the members that cannot reach n4 to be named", || {
-        let said = watch.said()?;
+        let printed = watch.printed()?;
         for member in members {
-            ensure_contains(&said, &[&format!("from {member}, {address}:2380")])?;
+            ensure_contains(&printed, &[&format!("from {member}, {address}:2380")])?;
         }
         Ok(Some(()))
     })?;

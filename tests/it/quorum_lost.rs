@@ -17,7 +17,7 @@ const SOON: Duration = Duration::from_secs(60);
 const RECOVER: Duration = Duration::from_secs(540);
 
 /// Runs `quorate recover` in a terminal and types `answer` at the prompt.
-pub fn typed(fleet: &Fleet, words: &str, answer: &str) -> Result<Output> {
+pub fn recover_with_answer(fleet: &Fleet, words: &str, answer: &str) -> Result<Output> {
     let command = format!("quorate recover --cluster {CLUSTER} {words} --progress plain");
     let script = format!("echo {answer} | script --quiet --return --command '{command}' /dev/null");
     let line = ["env", "TERM=xterm", "sh", "-c", script.as_str()];
@@ -25,7 +25,7 @@ pub fn typed(fleet: &Fleet, words: &str, answer: &str) -> Result<Output> {
 }
 
 pub fn recovered(fleet: &Fleet, words: &str) -> Result<String> {
-    let output = typed(fleet, words, CLUSTER)?;
+    let output = recover_with_answer(fleet, words, CLUSTER)?;
     ensure!(
         output.success(),
         "recover ended with {}:\n{}{}\n{}",
@@ -73,9 +73,9 @@ fn no_member_is_removed(fleet: &Fleet) -> Result<()> {
         "two of three members to be detected as down",
         || {
             let output = fleet.quorate_output(&remove, SOON)?;
-            let said = format!("{}{}", output.stdout, output.stderr);
-            ensure!(!output.success(), "it was removed: {said}");
-            let numbers = said.contains("1 of 3 voters answer; 2 have to agree");
+            let printed = format!("{}{}", output.stdout, output.stderr);
+            ensure!(!output.success(), "it was removed: {printed}");
+            let numbers = printed.contains("1 of 3 voters answer; 2 have to agree");
             Ok((output.status == QUORUM && numbers).then_some(()))
         },
     )
@@ -88,7 +88,7 @@ fn a_lost_quorum_is_recovered_and_members_rejoin() -> Result<()> {
     let text = file::etcd(CLUSTER, &hosts(&fleet, &THREE)?, None);
     fleet.apply(&text, FORM)?;
     etcd::put(fleet.node("n3")?, None, "kept", "yes")?;
-    let refused = typed(&fleet, "--without n2,n3", CLUSTER)?;
+    let refused = recover_with_answer(&fleet, "--without n2,n3", CLUSTER)?;
     ensure!(
         !refused.success(),
         "recovery was allowed despite a quorum: {refused:?}"
@@ -103,7 +103,7 @@ fn a_lost_quorum_is_recovered_and_members_rejoin() -> Result<()> {
         plan.contains("are lost"),
         "the plan does not warn of data loss: {plan}"
     );
-    let mistyped = typed(&fleet, "--without n2,n3", "prud")?;
+    let mistyped = recover_with_answer(&fleet, "--without n2,n3", "prud")?;
     ensure!(
         !mistyped.success() && mistyped.stdout.contains("not confirmed"),
         "{mistyped:?}"
@@ -173,7 +173,7 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
         "{plan}"
     );
 
-    typed(fleet, &format!("--snapshot {id} --no-wait"), CLUSTER)?;
+    recover_with_answer(fleet, &format!("--snapshot {id} --no-wait"), CLUSTER)?;
     for (host, unit) in [
         (&fleet.coordinator, "quorate-coordinator"),
         (holder, "quorate-agent"),

@@ -62,13 +62,13 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
         fleet.node(name)?.power_cut()?;
     }
     ready(&fleet, &["--without", "n2,n3"])?;
-    let said = recovered(&fleet, "--without n2,n3")?;
+    let printed = recovered(&fleet, "--without n2,n3")?;
     let n1 = fleet.node("n1")?;
     held_voters(n1, &["n1"])?;
     ensure!(holds(n1, "kept")?, "the data was lost");
     // The output has the command that the operator still has to run.
     let command = "kubectl delete node n2 n3";
-    ensure!(said.contains(command), "{said}");
+    ensure!(printed.contains(command), "{printed}");
     done(n1, &["delete", "node", "n2", "n3", "--ignore-not-found"])?;
 
     reinstalled(&mut fleet, &["n2"])?;

@@ -41,8 +41,8 @@ fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
     redirect(fleet.node("n1")?, &advertise)?;
     eventually(SOON, "the old coordinator to step down", || {
         let status = fleet.quorate_output(&["status"], SOON)?;
-        let said = format!("{}{}", status.stdout, status.stderr);
-        Ok(said.contains("SUPERSEDED").then_some(()))
+        let printed = format!("{}{}", status.stdout, status.stderr);
+        Ok(printed.contains("SUPERSEDED").then_some(()))
     })?;
     let refused = fleet.quorate_output(&["token", "create"], SOON)?;
     ensure!(

@@ -76,12 +76,12 @@ fn without(text: &str, node: &str) -> String {
 }
 
 /// Checks in the agents' log lines that the leader transferred leadership while `others` members paused their clients.
-pub fn handed_over(output: &Output, others: usize) -> Result<()> {
-    let said = format!("{}{}", output.stdout, output.stderr);
-    let held = said.matches("held its clients for").count();
+pub fn ensure_leadership_transfer(output: &Output, others: usize) -> Result<()> {
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    let held = printed.matches("held its clients for").count();
     ensure!(
-        said.contains("handed the leadership to") && held == others,
-        "{held} of {others} paused their clients: {said}"
+        printed.contains("handed the leadership to") && held == others,
+        "{held} of {others} paused their clients: {printed}"
     );
     Ok(())
 }
@@ -122,9 +122,9 @@ fn the_leader_is_removed_and_rejoins_and_a_dead_member_is_replaced() -> Result<(
     load.at_rate(DENSE);
     let output = removed_once_storage_is_healthy(&fleet, &goes, &three)?;
     load.at_rate(RATE);
-    handed_over(&output, stay.len())?;
-    let said = format!("{}{}", output.stdout, output.stderr);
-    ensure!(said.contains("all requests were answered"), "{said}");
+    ensure_leadership_transfer(&output, stay.len())?;
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    ensure!(printed.contains("all requests were answered"), "{printed}");
     held_voters(fleet.node(stay[0])?, &stay)?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.counts()).context("removing the leader")?;
@@ -143,7 +143,7 @@ fn the_leader_is_removed_and_rejoins_and_a_dead_member_is_replaced() -> Result<(
 
     // Stop the load: until the load balancer's health checks detect the power loss, requests to that host may fail.
     load.finish()?;
-    fleet.dies_with_a_word(fleet.node("n3")?)?;
+    fleet.stop_agent_and_cut_power(fleet.node("n3")?)?;
     fleet.add(&["n4"])?;
     eventually(NOTICED, "n3 to be detected as down", || {
         let words = ["node", "remove", "n3", "--dead", "--dry-run"];
@@ -177,13 +177,12 @@ fn bootstrap_node_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
     load.answered(SOME, ANSWERED)?;
     let begun = load.without_pause(&through, || {
         let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
-        has_left(fleet, "n1").map(|()| begun)
+        wait_removed(fleet, "n1").map(|()| begun)
     })?;
     held_voters(fleet.node("n2")?, &["n2", "n4"])?;
     reinstalled(fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == before, "it has another address");
-    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], REMOVAL)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(begun.trim(), REMOVAL)?;
     held_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     ensure!(etcd::get(fleet.node("n1")?, None, "kept")? == "yes");
     load.answered(SOME, ANSWERED)?;
@@ -192,7 +191,7 @@ fn bootstrap_node_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
 
 /// Waits for the last step, which revokes the node's certificate. A machine that enrolled earlier would be revoked
 /// instead.
-pub fn has_left(fleet: &Fleet, name: &str) -> Result<()> {
+pub fn wait_removed(fleet: &Fleet, name: &str) -> Result<()> {
     eventually(REMOVAL, &format!("{name} to be removed"), || {
         let nodes = fleet.json(&["nodes"])?;
         let nodes = nodes["nodes"].as_array().context("no nodes")?;

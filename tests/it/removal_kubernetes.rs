@@ -3,7 +3,7 @@
 use crate::formation::held_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
 use crate::quorum_lost::{NOTICED, reinstalled};
-use crate::removal::{done, handed_over, has_left, leader, none_failed};
+use crate::removal::{done, ensure_leadership_transfer, leader, none_failed, wait_removed};
 use crate::rotation::{ANSWERED, SOME};
 use crate::rotation_faults::{kill, kill_agents};
 use anyhow::{Context, Result, ensure};
@@ -37,7 +37,7 @@ fn control_planes_and_a_worker_are_removed_and_replaced() -> Result<()> {
     load.at_rate(DENSE);
     let output = done(&fleet, &["remove", "n1", "--verbose"])?;
     load.at_rate(RATE);
-    handed_over(&output, 2)?;
+    ensure_leadership_transfer(&output, 2)?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.counts()).context("removing the first control plane")?;
     held_voters(fleet.node("n2")?, &["n2", "n3"])?;
@@ -91,11 +91,10 @@ fn running_control_planes_are_replaced_without_failed_requests() -> Result<()> {
     // Replace the bootstrap node by a fresh machine with the same name and address.
     let address = fleet.node("n1")?.ip();
     let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
-    has_left(&fleet, "n1")?;
+    wait_removed(&fleet, "n1")?;
     reinstalled(&mut fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == address, "it has another address");
-    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(begun.trim(), FORM)?;
     held_voters(fleet.node("n2")?, &MEMBERS)?;
     all_ready(&fleet, &MEMBERS)?;
     none_failed(&load.counts()).context("the first control plane was reinstalled")?;
@@ -143,8 +142,7 @@ fn replaced_despite_crashes(fleet: &Fleet, words: &[&str]) -> Result<()> {
     eventually(ANSWERED, "the coordinator to be back", || {
         fleet.quorate(&["nodes"]).map(Some)
     })?;
-    let watched = fleet.quorate_output(&["operation", "watch", operation.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(operation.trim(), FORM)?;
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use crate::formation::{FORM, fleet_alone, hosts};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::Host;
-use quorate_tests::product::load::{Access, Load, Target, serves_as, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures, serves_as};
 use quorate_tests::product::{Fleet, endpoint, file};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -81,12 +81,12 @@ pub fn rotate(
 }
 
 fn settled(fleet: &Fleet, access: &Access, load: &Load, from: &Target, to: &Target) -> Result<()> {
-    endpoint::wait_in_line(fleet, CLUSTER, to)?;
+    endpoint::wait_converged(fleet, CLUSTER, to)?;
     names(fleet, access, to, from)?;
     load.answered(SOME, ANSWERED)?;
     let counts = load.counts();
     println!("{from} -> {to}: {counts}");
-    unharmed(&counts, SOME)
+    ensure_no_failures(&counts, SOME)
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn an_endpoint_moves_between_a_member_load_balancers_and_names() -> Result<()> {
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(&n1))?;
     // Adding the load balancers does not change the endpoint.
     fleet.apply(&behind(&fleet, &n1)?, FORM)?;
-    endpoint::wait_in_line(&fleet, CLUSTER, &n1)?;
+    endpoint::wait_converged(&fleet, CLUSTER, &n1)?;
 
     // The soak ends automatically once nothing has connected to the old address for a while.
     println!("{n1} -> {lb1}");
@@ -123,9 +123,9 @@ fn an_endpoint_moves_between_a_member_load_balancers_and_names() -> Result<()> {
     }
     rotate(&fleet, &access, &load, &lb2, &one)?;
     rotate(&fleet, &access, &load, &one, &two)?;
-    unharmed(&load.finish()?, SOME)?;
+    ensure_no_failures(&load.finish()?, SOME)?;
 
     // Update the file to the new endpoint. The old address would be refused.
     fleet.apply(&behind(&fleet, &two)?, FORM)?;
-    endpoint::wait_in_line(&fleet, CLUSTER, &two)
+    endpoint::wait_converged(&fleet, CLUSTER, &two)
 }

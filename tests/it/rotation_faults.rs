@@ -8,7 +8,7 @@ use crate::rotation::{
 };
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::load::{Access, Load, Target, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
 use quorate_tests::product::{Fleet, endpoint, etcd};
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -19,20 +19,20 @@ const BACK: Duration = Duration::from_secs(90);
 const STEADY: Duration = Duration::from_secs(5);
 
 /// Three members, formed behind the first of two load balancers.
-pub struct Scene {
+pub struct Fixture {
     pub fleet: Fleet,
     pub access: Access,
     pub one: Target,
     pub two: Target,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Result<Self> {
         let fleet = fleet_alone(&["n1", "n2", "n3", "lb1", "lb2"])?;
         let (one, two) = (balancer(&fleet, "lb1")?, balancer(&fleet, "lb2")?);
         fleet.apply(&behind(&fleet, &one)?, FORM)?;
         let access = Access::etcd(&fleet, CLUSTER)?;
-        Ok(Scene {
+        Ok(Fixture {
             fleet,
             access,
             one,
@@ -50,7 +50,7 @@ impl Scene {
 
     /// Waits until all endpoint references point to `now`, and checks that no certificate keeps `gone`.
     fn settled(&self, now: &Target, gone: &Target) -> Result<()> {
-        endpoint::wait_in_line(&self.fleet, CLUSTER, now)?;
+        endpoint::wait_converged(&self.fleet, CLUSTER, now)?;
         names(&self.fleet, &self.access, now, gone)
     }
 }
@@ -59,22 +59,22 @@ impl Scene {
 #[test]
 #[ignore = "runs in tests/run full"]
 fn rotation_survives_faults_and_certificates_change_under_load() -> Result<()> {
-    let scene = Scene::new()?;
-    whatever_happens(&scene)?;
-    certificates::change_while_clients_call(&scene.fleet, &scene.access, &scene.one)
+    let fixture = Fixture::new()?;
+    survives_faults(&fixture)?;
+    certificates::change_under_load(&fixture.fleet, &fixture.access, &fixture.one)
         .context("certificates")
 }
 
 /// Each case starts and ends with the endpoint on the first load balancer.
-pub fn whatever_happens(scene: &Scene) -> Result<()> {
-    rolled_back_from_every_stage(scene).context("rolling back")?;
-    both_die_in_every_stage(scene).context("crashes")?;
-    members_are_off(scene).context("a member that is off")
+pub fn survives_faults(fixture: &Fixture) -> Result<()> {
+    rolled_back_from_every_stage(fixture).context("rolling back")?;
+    both_die_in_every_stage(fixture).context("crashes")?;
+    members_are_off(fixture).context("a member that is off")
 }
 
-fn rolled_back_from_every_stage(scene: &Scene) -> Result<()> {
-    let (fleet, one, two) = (&scene.fleet, &scene.one, &scene.two);
-    let load = scene.load(one)?;
+fn rolled_back_from_every_stage(fixture: &Fixture) -> Result<()> {
+    let (fleet, one, two) = (&fixture.fleet, &fixture.one, &fixture.two);
+    let load = fixture.load(one)?;
     for stage in ["accept", "switch", "soak"] {
         endpoint::begin(fleet, CLUSTER, two, endpoint::HELD)?;
         let seen = endpoint::reached(fleet, CLUSTER, stage)?;
@@ -93,15 +93,16 @@ fn rolled_back_from_every_stage(scene: &Scene) -> Result<()> {
         if soaks {
             endpoint::change(fleet, CLUSTER, &["drop"])?;
         }
-        scene
+        fixture
             .settled(one, two)
             .with_context(|| format!("after a rollback from {seen}"))?;
         load.answered(SOME, ANSWERED)?;
-        unharmed(&load.counts(), SOME).with_context(|| format!("rolling back from {seen}"))?;
+        ensure_no_failures(&load.counts(), SOME)
+            .with_context(|| format!("rolling back from {seen}"))?;
     }
     let counts = load.finish()?;
     println!("{counts}");
-    unharmed(&counts, SOME)
+    ensure_no_failures(&counts, SOME)
 }
 
 /// Cuts the host's power. Waits until the other members have a leader and the load balancers forward to all of them
@@ -172,13 +173,13 @@ fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
 }
 
 /// A member that is down blocks only the drop stage.
-fn members_are_off(scene: &Scene) -> Result<()> {
-    let (fleet, one, two) = (&scene.fleet, &scene.one, &scene.two);
+fn members_are_off(fixture: &Fixture) -> Result<()> {
+    let (fleet, one, two) = (&fixture.fleet, &fixture.one, &fixture.two);
     let (n2, n3) = (fleet.node("n2")?, fleet.node("n3")?);
 
     // With --without-absent the rotation finishes, and the member is updated when it returns.
     power_off(fleet, n3)?;
-    let load = scene.load(one)?;
+    let load = fixture.load(one)?;
     let operation = endpoint::begin(fleet, CLUSTER, two, "1s")?;
     move_clients(fleet, &load, one, two)?;
     held_up_by(fleet, n3)?;
@@ -186,22 +187,22 @@ fn members_are_off(scene: &Scene) -> Result<()> {
     endpoint::finish(fleet, &operation)?;
     n3.boot()?;
     fleet.wait_health(CLUSTER, "healthy", BACK)?;
-    scene.settled(two, one).context("after n3 came back")?;
-    unharmed(&load.finish()?, SOME)?;
+    fixture.settled(two, one).context("after n3 came back")?;
+    ensure_no_failures(&load.finish()?, SOME)?;
 
     // Without the flag, the drop continues automatically once the member returns.
     power_off(fleet, n2)?;
-    let load = scene.load(two)?;
+    let load = fixture.load(two)?;
     let operation = endpoint::begin(fleet, CLUSTER, one, "1s")?;
     move_clients(fleet, &load, two, one)?;
     held_up_by(fleet, n2)?;
     n2.boot()?;
     endpoint::finish(fleet, &operation)?;
     fleet.wait_health(CLUSTER, "healthy", BACK)?;
-    scene.settled(one, two).context("after n2 came back")?;
+    fixture.settled(one, two).context("after n2 came back")?;
     let counts = load.finish()?;
     println!("{counts}");
-    unharmed(&counts, SOME)
+    ensure_no_failures(&counts, SOME)
 }
 
 pub fn kill(host: &Host, unit: &str) -> Result<()> {
@@ -216,15 +217,15 @@ pub fn kill_agents(fleet: &Fleet) -> Result<()> {
 
 /// The coordinator and all agents are killed in turn, so that after two rotations each was killed in every stage.
 /// Agents back off for up to ten seconds when the coordinator dies repeatedly.
-fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
-    let fleet = &scene.fleet;
+fn both_die_in_every_stage(fixture: &Fixture) -> Result<()> {
+    let fleet = &fixture.fleet;
     let victims: [(&str, &dyn Fn() -> Result<()>); 2] = [
         ("coordinator", &|| {
             kill(&fleet.coordinator, "quorate-coordinator.service")
         }),
         ("agents", &|| kill_agents(fleet)),
     ];
-    let (mut from, mut to) = (&scene.one, &scene.two);
+    let (mut from, mut to) = (&fixture.one, &fixture.two);
     for first in 0..victims.len() {
         let one_dies = |turn: usize, stage: &str| -> Result<()> {
             let (victim, kill) = victims[(first + turn) % victims.len()];
@@ -232,7 +233,7 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             println!("killed: {victim} in {stage}");
             Ok(())
         };
-        let load = scene.load(from)?;
+        let load = fixture.load(from)?;
         let operation = endpoint::begin(fleet, CLUSTER, to, endpoint::HELD)?;
         for (turn, stage) in ["accept", "switch", "soak"].into_iter().enumerate() {
             let seen = endpoint::reached(fleet, CLUSTER, stage)?;
@@ -261,12 +262,12 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             fleet.quorate(&["nodes"]).map(Some)
         })?;
         endpoint::finish(fleet, &operation)?;
-        scene
+        fixture
             .settled(to, from)
             .with_context(|| format!("after crashes during the rotation to {to}"))?;
         let counts = load.finish()?;
         println!("{from} -> {to}: {counts}");
-        unharmed(&counts, SOME)?;
+        ensure_no_failures(&counts, SOME)?;
         (from, to) = (to, from);
     }
     let voters = etcd::voters(fleet.node("n1")?)?;

@@ -4,10 +4,10 @@ use crate::certificates;
 use crate::formation::held_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
 use crate::rotation::{ANSWERED, SOME, move_clients, names, rotate};
-use crate::rotation_faults::{Scene, whatever_happens};
+use crate::rotation_faults::{Fixture, survives_faults};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::load::{Access, Load, Target, serves_as, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures, serves_as};
 use quorate_tests::product::{Fleet, by_hand, endpoint, kubernetes};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -57,7 +57,7 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
         }
         endpoint::change(&fleet, CLUSTER, &["drop"])?;
         endpoint::finish(&fleet, &operation)?;
-        endpoint::wait_in_line(&fleet, CLUSTER, to)?;
+        endpoint::wait_converged(&fleet, CLUSTER, to)?;
         names(&fleet, &access, to, from)?;
         serves_default_service_name(&fleet, &access)?;
         let kubelet = w1.read_text("/etc/kubernetes/kubelet.conf")?;
@@ -67,17 +67,17 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
         );
         load.answered(SOME, ANSWERED)?;
         println!("{from} -> {to}: {}", load.counts());
-        unharmed(&load.counts(), SOME)?;
+        ensure_no_failures(&load.counts(), SOME)?;
     }
     let counts = load.finish()?;
     println!("{counts}");
-    unharmed(&counts, SOME)?;
+    ensure_no_failures(&counts, SOME)?;
     held_voters(n1, &MEMBERS)?;
 
     // Renewal also works for the certificates that kubeadm created.
     let before = certificates::serials(&fleet, CLUSTER)?;
     certificates::change(&fleet, &["renew"])?;
-    certificates::all_new(&before, &certificates::serials(&fleet, CLUSTER)?)?;
+    certificates::ensure_all_renewed(&before, &certificates::serials(&fleet, CLUSTER)?)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1"])?;
 
     // Nodes that join now get the new endpoint, both from quorate and from kubeadm.
@@ -102,7 +102,7 @@ fn stale_reference_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Res
         0o600,
     )?;
     eventually(RECONNECT, "the stale kubeconfig to be detected", || {
-        Ok(endpoint::in_line(&endpoint::show(fleet, CLUSTER)?, now).err())
+        Ok(endpoint::is_converged(&endpoint::show(fleet, CLUSTER)?, now).err())
     })?;
     endpoint::change(fleet, CLUSTER, &["repair"])?;
     ensure!(w1.read_text(FILE)? == right, "w1's kubelet.conf");
@@ -125,7 +125,7 @@ fn from_name_to_name(fleet: &Fleet, access: &Access, from: &Target) -> Result<()
             "{change}"
         );
     }
-    unharmed(&load.finish()?, SOME)
+    ensure_no_failures(&load.finish()?, SOME)
 }
 
 /// The cases of [`crate::rotation_faults`] with Kubernetes, and a rotation to a DNS name with another port.
@@ -148,24 +148,24 @@ fn a_kubernetes_rotation_survives_faults() -> Result<()> {
     let all = ["n1", "n2", "n3", "w1"];
     all_ready(&fleet, &all)?;
     let access = Access::kubernetes(fleet.node("n1")?)?;
-    let scene = Scene {
+    let fixture = Fixture {
         access,
         one,
         two,
         fleet,
     };
-    whatever_happens(&scene)?;
+    survives_faults(&fixture)?;
 
-    let fleet = &scene.fleet;
+    let fleet = &fixture.fleet;
     let name = Target::name("api.lab", 7443, fleet.node("lb2")?);
     fleet.lab.alias(&name.host, &[name.at])?;
     let load = Load::start(
         &fleet.lab,
-        scene.access.clone(),
-        std::slice::from_ref(&scene.one),
+        fixture.access.clone(),
+        std::slice::from_ref(&fixture.one),
     )?;
-    rotate(fleet, &scene.access, &load, &scene.one, &name)?;
-    unharmed(&load.finish()?, SOME)?;
+    rotate(fleet, &fixture.access, &load, &fixture.one, &name)?;
+    ensure_no_failures(&load.finish()?, SOME)?;
     all_ready(fleet, &all)
 }
 

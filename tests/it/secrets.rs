@@ -16,7 +16,7 @@ const COORDINATOR_KEY: &str = "/var/lib/quorate/ca/ca.key";
 const FIND_LEAKS: &str = "{ journalctl --no-pager --all --output=export; cat /proc/[0-9]*/cmdline /proc/[0-9]*/environ 2>/dev/null; } \
     | tr '\\0' '\\n' | grep --text --fixed-strings --file=/run/sought | cut -c 1-80";
 
-pub fn stay_where_they_belong(fleet: &Fleet) -> Result<()> {
+pub fn ensure_no_leaks(fleet: &Fleet) -> Result<()> {
     let member = fleet.node("n1")?;
     let patterns = patterns(fleet, member)?;
     for host in fleet.nodes.iter().chain([&fleet.coordinator]) {

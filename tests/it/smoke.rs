@@ -153,7 +153,7 @@ fn commands_and_files_of_a_host() -> Result<()> {
     // Killing a background command also kills its children.
     let mut going = host.spawn(["sh", "-c", "echo begun; sleep 1234; true"])?;
     eventually(SOON, "the command's first output", || {
-        Ok(going.said()?.contains("begun").then_some(()))
+        Ok(going.printed()?.contains("begun").then_some(()))
     })?;
     ensure!(host.pid_of("sleep")?.is_some());
     going.kill()?;

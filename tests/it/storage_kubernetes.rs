@@ -118,8 +118,7 @@ fn a_worker_is_not_removed_until_ceph_allows_it() -> Result<()> {
     wait_blocked(&fleet, &["storage does not say"])?;
     scaled(n1, 1)?;
 
-    let watched = fleet.quorate_output(&["operation", "watch", begun.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(begun.trim(), FORM)?;
     let asked = w1.read_text(&format!("{FOLDER}/asked"))?;
     let last = asked.lines().last().context("ceph was never called")?;
     ensure!(last == "osd ok-to-stop 0 3", "last call: {last}");

@@ -5,7 +5,6 @@
 //! resource leaks ([`soak`]) and the cost of one agent on its host ([`agent`]).
 
 pub mod agent;
-mod bed;
 pub mod endpoint;
 mod etcd_pki;
 pub mod fleet;
@@ -15,14 +14,16 @@ mod product;
 mod rejections;
 mod report;
 pub mod soak;
+mod testbed;
 
 use crate::kit;
-use anyhow::{Result, ensure};
-use bed::{Bed, Plain};
+use anyhow::{Context, Result, ensure};
 use plain_etcd::PlainEtcd;
 use plain_kubeadm::PlainKubeadm;
-use report::{Figure, Report, Way};
-use std::path::PathBuf;
+use report::{Figure, Method, Report};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use testbed::{Plain, Testbed};
 
 /// The first node bootstraps the cluster. More nodes do not fit on a small machine with Kubernetes.
 pub const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -42,29 +43,29 @@ pub fn run(options: &Options) -> Result<()> {
         .unwrap_or_else(|| default_out("forming.json"));
     let folder = kit::given()?;
     println!("installing everything on all hosts (not timed)");
-    let (bed, plain, mut report): (Bed, Box<dyn Plain>, Report) = match &folder {
+    let (testbed, plain, mut report): (Testbed, Box<dyn Plain>, Report) = match &folder {
         Some(folder) => {
-            let bed = Bed::kubeadm()?;
-            let plain = PlainKubeadm::new(&bed, folder)?;
+            let testbed = Testbed::kubeadm()?;
+            let plain = PlainKubeadm::new(&testbed, folder)?;
             let version = kit::version(folder)?;
             let report = Report::new("kubeadm", &version, plain_kubeadm::NOT_COMPARABLE);
-            (bed, Box::new(plain), report)
+            (testbed, Box::new(plain), report)
         }
         None => {
-            let bed = Bed::etcd()?;
-            let plain = PlainEtcd::new(&bed)?;
+            let testbed = Testbed::etcd()?;
+            let plain = PlainEtcd::new(&testbed)?;
             let version = plain.version()?;
             let report = Report::new("etcd", &version, plain_etcd::NOT_COMPARABLE);
-            (bed, Box::new(plain), report)
+            (testbed, Box::new(plain), report)
         }
     };
     for round in 0..options.rounds {
         // Rotate the order in each round, so that a machine that speeds up or slows down favours no method.
-        for way in Way::beginning_with(round as usize) {
-            bed.wipe(plain.as_ref())?;
-            let figure = measure(&bed, plain.as_ref(), way)?;
-            println!("round {}: {way}: {figure}", round + 1);
-            report.add(way, figure);
+        for method in Method::beginning_with(round as usize) {
+            testbed.wipe(plain.as_ref())?;
+            let figure = measure(&testbed, plain.as_ref(), method)?;
+            println!("round {}: {method}: {figure}", round + 1);
+            report.add(method, figure);
         }
     }
     println!("\n{report}");
@@ -73,13 +74,13 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn measure(bed: &Bed, plain: &dyn Plain, way: Way) -> Result<Figure> {
-    match way {
-        Way::Serial => plain.serial(),
-        Way::AtOnce => plain.at_once(),
-        Way::Quorate => {
-            bed.start_product()?;
-            product::form(bed, plain)
+fn measure(testbed: &Testbed, plain: &dyn Plain, method: Method) -> Result<Figure> {
+    match method {
+        Method::Serial => plain.serial(),
+        Method::AtOnce => plain.at_once(),
+        Method::Quorate => {
+            testbed.start_product()?;
+            product::form(testbed, plain)
         }
     }
 }
@@ -87,4 +88,17 @@ fn measure(bed: &Bed, plain: &dyn Plain, way: Way) -> Result<Figure> {
 fn default_out(name: &str) -> PathBuf {
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     PathBuf::from(target).join("bench").join(name)
+}
+
+fn write_json(path: &Path, document: &impl serde::Serialize) -> Result<()> {
+    if let Some(folder) = path.parent() {
+        std::fs::create_dir_all(folder)?;
+    }
+    let text = serde_json::to_string_pretty(document)? + "\n";
+    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Seconds, rounded to milliseconds.
+fn seconds(duration: Duration) -> f64 {
+    (duration.as_secs_f64() * 1000.0).round() / 1000.0
 }

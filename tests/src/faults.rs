@@ -8,45 +8,45 @@
 //! [`case`] lists the cases, [`inject`] implements the faults, [`testbed`] runs a case, and [`table`] records the
 //! results.
 
+pub mod case;
 mod client;
 mod clock;
+mod crash_loop;
 mod disks;
 pub mod distribution;
 mod events;
 mod expired;
+pub mod inject;
 mod journals;
 pub mod operation;
-pub mod place;
 mod relay;
-pub mod scene;
-pub mod strike;
+mod stale_copy;
 pub mod table;
-mod transitions;
-mod twin;
+pub mod testbed;
 mod writer;
 
 use crate::lab::Lab;
 use anyhow::{Result, bail, ensure};
+use case::Case;
 use distribution::Distribution;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use operation::Operation;
-use place::Place;
-use scene::Scene;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 use table::{Row, Table};
+use testbed::Testbed;
 
 /// A lab picks, among this many pending cases, one that its cluster is ready for.
 const LOOKAHEAD: usize = 4 * Operation::ALL.len();
 
 /// Selects the part of the fault matrix to run.
-pub struct Wanted {
+pub struct Options {
     pub distribution: Distribution,
-    /// Run only cases that match all of these filters: [`Place::is_named`].
+    /// Run only cases that match all of these filters: [`Case::is_named`].
     pub only: Vec<String>,
     /// The number of labs that run in parallel.
     pub jobs: NonZeroUsize,
@@ -59,19 +59,19 @@ pub struct Wanted {
 }
 
 /// Prints each row as it finishes, and the table at the end. Fails if any case failed.
-pub fn run(wanted: &Wanted) -> Result<()> {
-    let table = Table::open(&wanted.out, wanted.resume)?;
-    let mut due = Place::all(wanted.distribution);
-    due.retain(|it| wanted.only.iter().all(|words| it.is_named(words)));
+pub fn run(options: &Options) -> Result<()> {
+    let table = Table::open(&options.out, options.resume)?;
+    let mut due = Case::all(options.distribution);
+    due.retain(|it| options.only.iter().all(|words| it.is_named(words)));
     ensure!(!due.is_empty(), "no case matches --only");
-    due.retain(|place| !table.is_survived(place));
+    due.retain(|case| !table.is_survived(case));
     println!("{} cases to run", due.len());
-    let jobs = wanted.jobs.get().min(due.len());
+    let jobs = options.jobs.get().min(due.len());
     let run = Run {
-        distribution: wanted.distribution,
+        distribution: options.distribution,
         due: Mutex::new(due),
         table: Mutex::new(table),
-        end: wanted.time.map(|time| Instant::now() + time),
+        end: options.time.map(|time| Instant::now() + time),
     };
     run.in_labs(jobs)?;
     let (table, left) = (lock(&run.table), lock(&run.due).len());
@@ -85,12 +85,12 @@ pub fn run(wanted: &Wanted) -> Result<()> {
 }
 
 /// Runs these cases in order on one cluster, which the first may form. Fails if any case failed.
-pub fn some(places: &[Place]) -> Result<()> {
+pub fn run_cases(cases: &[Case]) -> Result<()> {
     let out = tempfile::tempdir()?;
     let mut table = Table::open(out.path(), false)?;
-    let mut scene = Scene::new(Lab::open_beside()?, Distribution::Etcd, false)?;
-    for place in places {
-        table.push(scene.row(place)?)?;
+    let mut testbed = Testbed::new(Lab::open_beside()?, Distribution::Etcd, false)?;
+    for case in cases {
+        table.push(testbed.row(case)?)?;
     }
     ensure!(table.survived(), "some cases failed:\n{table}");
     Ok(())
@@ -98,7 +98,7 @@ pub fn some(places: &[Place]) -> Result<()> {
 
 struct Run {
     distribution: Distribution,
-    due: Mutex<Vec<Place>>,
+    due: Mutex<Vec<Case>>,
     table: Mutex<Table>,
     end: Option<Instant>,
 }
@@ -123,27 +123,27 @@ impl Run {
     }
 
     fn work(&self, lab: usize) -> Result<()> {
-        let mut kept: Option<Scene> = None;
-        while let Some(place) = self.next(kept.as_ref()) {
+        let mut kept: Option<Testbed> = None;
+        while let Some(case) = self.next(kept.as_ref()) {
             let rewinds = self.distribution.rewinds();
             let usable = kept
                 .take()
-                .filter(|_| rewinds || place.operation != Operation::Form);
-            let mut scene = match usable {
-                Some(scene) => scene,
-                None => Scene::new(Lab::open_numbered(lab)?, self.distribution, rewinds)?,
+                .filter(|_| rewinds || case.operation != Operation::Form);
+            let mut testbed = match usable {
+                Some(testbed) => testbed,
+                None => Testbed::new(Lab::open_numbered(lab)?, self.distribution, rewinds)?,
             };
-            let row = scene.row(&place);
+            let row = testbed.row(&case);
             let mut table = lock(&self.table);
             match row {
                 Ok(row) => {
                     table.push(row)?;
-                    kept = Some(scene);
+                    kept = Some(testbed);
                 }
                 // The cluster is in an unknown state, so it is not reused.
                 Err(error) => {
-                    table.push(Row::failed(&place, scene.history(), &error))?;
-                    table.keep(&place, &format!("{error:#}"))?;
+                    table.push(Row::failed(&case, testbed.history(), &error))?;
+                    table.keep(&case, &format!("{error:#}"))?;
                 }
             }
         }
@@ -151,13 +151,13 @@ impl Run {
     }
 
     /// Prefers a case that needs no preparatory operations.
-    fn next(&self, scene: Option<&Scene>) -> Option<Place> {
+    fn next(&self, testbed: Option<&Testbed>) -> Option<Case> {
         let mut due = lock(&self.due);
         if due.is_empty() || self.end.is_some_and(|end| Instant::now() >= end) {
             return None;
         }
         let first = || due.iter().take(LOOKAHEAD).map(|it| it.operation);
-        let ready = first().position(|it| scene.is_some_and(|scene| scene.is_ready_for(it)));
+        let ready = first().position(|it| testbed.is_some_and(|testbed| testbed.is_ready_for(it)));
         let at = ready.or_else(|| first().position(|it| it == Operation::Form));
         Some(due.remove(at.unwrap_or_default()))
     }

@@ -198,7 +198,7 @@ fn main() -> Result<()> {
             Distribution::Etcd => demo::etcd(),
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
-        Verb::Faults(args) => faults::run(&faults::Wanted {
+        Verb::Faults(args) => faults::run(&faults::Options {
             only: args.only,
             distribution: args.distribution,
             jobs: args.jobs.unwrap_or(args.distribution.labs()),
@@ -275,7 +275,7 @@ fn up(names: &[String]) -> Result<()> {
 }
 
 fn sh(name: &str, mut command: Vec<String>) -> Result<()> {
-    let hosts = Lab::look()?;
+    let hosts = Lab::inspect()?;
     let host = hosts.into_iter().find(|host| host.name() == name);
     let host = host.with_context(|| format!("the lab has no host {name}"))?;
     if command.is_empty() {
@@ -303,7 +303,7 @@ fn down(names: &[String]) -> Result<()> {
 }
 
 fn list() -> Result<()> {
-    for host in Lab::look()? {
+    for host in Lab::inspect()? {
         let power = if host.running() { "on" } else { "off" };
         println!("{host} {} {} {power}", host.ip(), host.ip6());
     }

@@ -56,10 +56,7 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
         costs.push(it);
     }
     let out = out.unwrap_or_else(|| super::default_out("agent.json"));
-    if let Some(folder) = out.parent() {
-        std::fs::create_dir_all(folder)?;
-    }
-    std::fs::write(&out, serde_json::to_string_pretty(&costs)? + "\n")?;
+    super::write_json(&out, &costs)?;
     println!("as JSON: {}", out.display());
     Ok(())
 }
@@ -115,8 +112,8 @@ impl CpuTime {
     fn of(host: &Host, process: &str) -> Result<Self> {
         let script = r#"cat "$1/stat" "$1"/task/*/schedstat"#;
         // cat fails if a thread exits meanwhile.
-        let said = host.run(["sh", "-c", script, "sh", process])?.stdout;
-        let (stat, threads) = said.split_once('\n').context("the agent has exited")?;
+        let printed = host.run(["sh", "-c", script, "sh", process])?.stdout;
+        let (stat, threads) = printed.split_once('\n').context("the agent has exited")?;
         let (_, fields) = stat.rsplit_once(')').context("no process")?;
         // User and system time, its own and its children's.
         let ticks = fields.split_whitespace().skip(11).take(4);
@@ -131,7 +128,7 @@ impl CpuTime {
 
 /// The agent's directory in /proc.
 fn process(host: &Host) -> Result<String> {
-    let said = host.ok([
+    let printed = host.ok([
         "systemctl",
         "show",
         "--value",
@@ -139,5 +136,5 @@ fn process(host: &Host) -> Result<String> {
         "MainPID",
         "quorate-agent",
     ])?;
-    Ok(format!("/proc/{}", said.trim()))
+    Ok(format!("/proc/{}", printed.trim()))
 }

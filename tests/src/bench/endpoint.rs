@@ -7,7 +7,7 @@ mod plain;
 mod real;
 mod report;
 mod simulated;
-mod trail;
+mod timeline;
 
 pub use real::Clients;
 

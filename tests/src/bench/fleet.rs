@@ -22,7 +22,7 @@ use crate::loadgen::fleet::allow_files;
 use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum;
 use report::Report;
-use size::Scene;
+use size::Setup;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -100,11 +100,11 @@ fn measure(part: Part, report: &mut Report, agents: usize) -> Result<()> {
 }
 
 fn all(report: &mut Report, agents: usize) -> Result<()> {
-    let mut scene = Scene::new(report, agents)?;
-    orders::one_by_one(report, &scene, &figures::ORDER)?;
-    status::measure(report, &scene)?;
-    heartbeats::measure(report, &scene)?;
-    slow::measure(report, &scene)?;
-    storm::measure(report, &mut scene)?;
-    orders::to_all(report, &scene)
+    let mut setup = Setup::new(report, agents)?;
+    orders::one_by_one(report, &setup, &figures::ORDER)?;
+    status::measure(report, &setup)?;
+    heartbeats::measure(report, &setup)?;
+    slow::measure(report, &setup)?;
+    storm::measure(report, &mut setup)?;
+    orders::to_all(report, &setup)
 }

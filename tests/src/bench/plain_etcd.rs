@@ -1,9 +1,9 @@
 //! Forms a cluster with Debian's etcd and etcdctl, as a short script would: `member add`, start, next member. Rejected
 //! calls are retried.
 
-use super::bed::{Bed, Plain, on_each};
 use super::etcd_pki::{self, FOLDER};
 use super::report::Figure;
+use super::testbed::{Plain, Testbed, on_each};
 use crate::lab::{Host, eventually};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -36,15 +36,18 @@ struct Joined {
 }
 
 impl PlainEtcd {
-    pub fn new(bed: &Bed) -> Result<Self> {
-        let nodes = bed.nodes().to_vec();
+    pub fn new(testbed: &Testbed) -> Result<Self> {
+        let nodes = testbed.nodes().to_vec();
         etcd_pki::install(&nodes)?;
         Ok(PlainEtcd { nodes })
     }
 
     pub fn version(&self) -> Result<String> {
-        let said = self.nodes[0].ok(["etcd", "--version"])?;
-        let version = said.lines().next().and_then(|line| line.split(": ").nth(1));
+        let printed = self.nodes[0].ok(["etcd", "--version"])?;
+        let version = printed
+            .lines()
+            .next()
+            .and_then(|line| line.split(": ").nth(1));
         Ok(version.unwrap_or("unknown").to_owned())
     }
 

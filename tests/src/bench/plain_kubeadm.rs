@@ -1,9 +1,9 @@
 //! Forms a cluster as kubeadm's high availability guide does: `init --upload-certs`, then `join --control-plane`. The
 //! configuration files add the settings that lab hosts need.
 
-use super::bed::{Bed, Plain};
 use super::rejections::{self, Rejections};
 use super::report::Figure;
+use super::testbed::{Plain, Testbed};
 use crate::kit;
 use crate::lab::{Background, Host, eventually};
 use crate::product::{etcd, kubernetes};
@@ -33,9 +33,9 @@ pub struct PlainKubeadm {
 }
 
 impl PlainKubeadm {
-    pub fn new(bed: &Bed, folder: &Path) -> Result<Self> {
+    pub fn new(testbed: &Testbed, folder: &Path) -> Result<Self> {
         Ok(PlainKubeadm {
-            nodes: bed.nodes().to_vec(),
+            nodes: testbed.nodes().to_vec(),
             version: kit::version(folder)?,
             addons: std::fs::read(folder.join("manifests/cni.yaml"))?,
         })
@@ -70,9 +70,9 @@ impl PlainKubeadm {
 
     fn end_join(join: &mut Background) -> Result<Rejections> {
         let status = join.wait(JOIN)?;
-        let said = join.said()?;
-        ensure!(status == 0, "kubeadm join ended with {status}: {said}");
-        Ok(rejections::read(&said))
+        let printed = join.printed()?;
+        ensure!(status == 0, "kubeadm join ended with {status}: {printed}");
+        Ok(rejections::read(&printed))
     }
 
     fn init_config(&self, host: &Host) -> String {

@@ -1,7 +1,7 @@
 //! Forms a cluster with `quorate apply --yes`, and times its progress events.
 
-use super::bed::{Bed, Plain};
 use super::report::Figure;
+use super::testbed::{Plain, Testbed};
 use crate::lab::eventually;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -13,8 +13,8 @@ const USABLE: Duration = Duration::from_secs(120);
 /// The phases in which a node has not yet created anything of the cluster.
 const BEFORE: [&str; 3] = ["waiting", "preflight", "install"];
 
-pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
-    let path = bed.fleet.write_file("bench.yaml", &bed.text)?;
+pub fn form(testbed: &Testbed, plain: &dyn Plain) -> Result<Figure> {
+    let path = testbed.fleet.write_file("bench.yaml", &testbed.text)?;
     let words = [
         "quorate",
         "apply",
@@ -24,7 +24,7 @@ pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
         "--progress",
         "json",
     ];
-    let mut command = bed.fleet.coordinator.command(words)?;
+    let mut command = testbed.fleet.coordinator.command(words)?;
     command.arg("--quiet");
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let begun = Instant::now();
@@ -43,13 +43,13 @@ pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
     ensure!(
         status.success(),
         "quorate apply ended with {status}\n{}",
-        bed.fleet.journals()
+        testbed.fleet.journals()
     );
     eventually(USABLE, "the cluster to be usable", || {
         Ok(plain.usable()?.then_some(()))
     })?;
     let usable = begun.elapsed();
-    let operations = bed.fleet.json(&["operation", "list"])?;
+    let operations = testbed.fleet.json(&["operation", "list"])?;
     let operation = &operations["operations"][0];
     let number = |key: &str| {
         let value = &operation[key];

@@ -1,41 +1,42 @@
 //! The results, as a table and as JSON.
 
-use anyhow::{Context, Result};
+use crate::bench::seconds;
+use anyhow::Result;
 use serde_json::{Value, json};
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Method {
     Serial,
     AtOnce,
     Quorate,
 }
 
-impl Way {
-    const ALL: [Way; 3] = [Way::Serial, Way::AtOnce, Way::Quorate];
+impl Method {
+    const ALL: [Method; 3] = [Method::Serial, Method::AtOnce, Method::Quorate];
 
     /// All three methods, starting with the one at `first`.
-    pub fn beginning_with(first: usize) -> [Way; 3] {
-        [0, 1, 2].map(|at| Way::ALL[(first + at) % 3])
+    pub fn beginning_with(first: usize) -> [Method; 3] {
+        [0, 1, 2].map(|at| Method::ALL[(first + at) % 3])
     }
 
     fn key(self) -> &'static str {
         match self {
-            Way::Serial => "plain-serial",
-            Way::AtOnce => "plain-at-once",
-            Way::Quorate => "quorate",
+            Method::Serial => "plain-serial",
+            Method::AtOnce => "plain-at-once",
+            Method::Quorate => "quorate",
         }
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Way::Serial => "plain, sequential joins",
-            Way::AtOnce => "plain, parallel joins",
-            Way::Quorate => "quorate",
+            Method::Serial => "plain, sequential joins",
+            Method::AtOnce => "plain, parallel joins",
+            Method::Quorate => "quorate",
         })
     }
 }
@@ -70,7 +71,7 @@ pub struct Report {
     distribution: &'static str,
     version: String,
     not_comparable: &'static [&'static str],
-    figures: Vec<(Way, Figure)>,
+    figures: Vec<(Method, Figure)>,
 }
 
 impl Report {
@@ -87,41 +88,41 @@ impl Report {
         }
     }
 
-    pub fn add(&mut self, way: Way, figure: Figure) {
-        self.figures.push((way, figure));
+    pub fn add(&mut self, method: Method, figure: Figure) {
+        self.figures.push((method, figure));
     }
 
-    fn of(&self, way: Way) -> impl Iterator<Item = &Figure> {
+    fn of(&self, method: Method) -> impl Iterator<Item = &Figure> {
         self.figures
             .iter()
-            .filter(move |(other, _)| *other == way)
+            .filter(move |(other, _)| *other == method)
             .map(|(_, figure)| figure)
     }
 
     /// The fastest round, because other work on the machine only adds time.
-    fn best(&self, way: Way) -> Option<&Figure> {
-        self.of(way).min_by_key(|figure| figure.wall)
+    fn best(&self, method: Method) -> Option<&Figure> {
+        self.of(method).min_by_key(|figure| figure.wall)
     }
 
     /// Relative to the plain tools with parallel joins.
-    fn ratio(&self, way: Way, part: impl Fn(&Figure) -> Duration) -> Option<f64> {
-        let yardstick = part(self.best(Way::AtOnce)?).as_secs_f64();
-        Some(part(self.best(way)?).as_secs_f64() / yardstick)
+    fn ratio(&self, method: Method, part: impl Fn(&Figure) -> Duration) -> Option<f64> {
+        let yardstick = part(self.best(Method::AtOnce)?).as_secs_f64();
+        Some(part(self.best(method)?).as_secs_f64() / yardstick)
     }
 
     fn document(&self) -> Value {
-        let ways: Vec<Value> = Way::ALL.map(|way| self.way_document(way)).into();
+        let methods: Vec<Value> = Method::ALL.map(|method| self.way_document(method)).into();
         json!({
             "benchmark": "forming three control planes",
             "distribution": self.distribution,
             "version": self.version,
             "cores": std::thread::available_parallelism().map_or(0, usize::from),
-            "ways": ways,
+            "ways": methods,
             "not_comparable": self.not_comparable,
         })
     }
 
-    fn way_document(&self, way: Way) -> Value {
+    fn way_document(&self, method: Method) -> Value {
         let figure = |figure: &Figure| {
             json!({
                 "wall_s": seconds(figure.wall),
@@ -132,25 +133,17 @@ impl Report {
             })
         };
         json!({
-            "way": way.key(),
-            "best": self.best(way).map(figure),
-            "wall_ratio_to_at_once": self.ratio(way, |f| f.wall),
-            "usable_ratio_to_at_once": self.ratio(way, |f| f.usable),
-            "rounds": self.of(way).map(figure).collect::<Vec<_>>(),
+            "way": method.key(),
+            "best": self.best(method).map(figure),
+            "wall_ratio_to_at_once": self.ratio(method, |f| f.wall),
+            "usable_ratio_to_at_once": self.ratio(method, |f| f.usable),
+            "rounds": self.of(method).map(figure).collect::<Vec<_>>(),
         })
     }
 
     pub fn write(&self, path: &Path) -> Result<()> {
-        if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder)?;
-        }
-        let text = serde_json::to_string_pretty(&self.document())? + "\n";
-        std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+        crate::bench::write_json(path, &self.document())
     }
-}
-
-fn seconds(duration: Duration) -> f64 {
-    (duration.as_secs_f64() * 1000.0).round() / 1000.0
 }
 
 impl fmt::Display for Report {
@@ -160,7 +153,7 @@ impl fmt::Display for Report {
             "Three control planes, {} {}, best of {}:\n",
             self.distribution,
             self.version,
-            self.of(Way::Quorate).count()
+            self.of(Method::Quorate).count()
         )?;
         let head = ["wall", "ratio", "usable", "ratio", "held up", "rejected"];
         write!(f, "{:28}", "")?;
@@ -168,10 +161,12 @@ impl fmt::Display for Report {
             write!(f, "{word:>10}")?;
         }
         writeln!(f)?;
-        for way in Way::ALL {
-            let Some(best) = self.best(way) else { continue };
+        for method in Method::ALL {
+            let Some(best) = self.best(method) else {
+                continue;
+            };
             let ratio = |part: fn(&Figure) -> Duration| {
-                self.ratio(way, part)
+                self.ratio(method, part)
                     .map_or("-".to_owned(), |ratio| format!("{ratio:.2}"))
             };
             let held_up = best.held_up.map_or("-".to_owned(), |held| {
@@ -179,7 +174,7 @@ impl fmt::Display for Report {
             });
             writeln!(
                 f,
-                "{way:28}{:>8.1} s{:>10}{:>8.1} s{:>10}{held_up:>10}{:>10}",
+                "{method:28}{:>8.1} s{:>10}{:>8.1} s{:>10}{held_up:>10}{:>10}",
                 best.wall.as_secs_f64(),
                 ratio(|f| f.wall),
                 best.usable.as_secs_f64(),
@@ -187,7 +182,7 @@ impl fmt::Display for Report {
                 best.rejected,
             )?;
         }
-        if let Some(forming) = self.best(Way::Quorate).and_then(|best| best.forming) {
+        if let Some(forming) = self.best(Method::Quorate).and_then(|best| best.forming) {
             writeln!(
                 f,
                 "\nquorate without preflight and installation checks: {:.1} s",
@@ -220,14 +215,14 @@ mod tests {
     #[test]
     fn the_best_round_is_compared_with_parallel_joins() {
         let mut report = Report::new("etcd", "3.4", &["nothing"]);
-        for (way, wall) in [
-            (Way::AtOnce, 40),
-            (Way::AtOnce, 20),
-            (Way::Serial, 30),
-            (Way::Quorate, 10),
-            (Way::Quorate, 15),
+        for (method, wall) in [
+            (Method::AtOnce, 40),
+            (Method::AtOnce, 20),
+            (Method::Serial, 30),
+            (Method::Quorate, 10),
+            (Method::Quorate, 15),
         ] {
-            report.add(way, figure(wall, wall));
+            report.add(method, figure(wall, wall));
         }
         let document = report.document();
         let quorate = &document["ways"][2];
@@ -246,7 +241,7 @@ mod tests {
 
     #[test]
     fn every_method_is_first_once_in_three_rounds() {
-        let first = [0, 1, 2].map(|round| Way::beginning_with(round)[0]);
-        assert_eq!(first, Way::ALL);
+        let first = [0, 1, 2].map(|round| Method::beginning_with(round)[0]);
+        assert_eq!(first, Method::ALL);
     }
 }

@@ -1,11 +1,11 @@
 //! `tests/run bench soak`: checks that a coordinator's memory and open files do not grow during an hour of churn.
 
-mod life;
+mod churn;
 mod trend;
 
 use crate::loadgen::{Usage, cluster};
 use anyhow::{Context, Result, ensure};
-use life::Life;
+use churn::Churn;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -40,24 +40,24 @@ pub fn run(options: &Options) -> Result<()> {
     );
     let out = options.out.clone();
     let out = out.unwrap_or_else(|| super::default_out("soak.json"));
-    let mut life = Life::begin(options.agents)?;
+    let mut churn = Churn::begin(options.agents)?;
     let (begun, time) = (Instant::now(), Duration::from_secs(60 * options.minutes));
     let mut samples = Vec::new();
     let mut next = Duration::ZERO;
     while begun.elapsed() < time {
-        life.turn()?;
-        let (at, usage) = (begun.elapsed(), life.usage()?);
+        churn.turn()?;
+        let (at, usage) = (begun.elapsed(), churn.usage()?);
         if at >= next {
             next = at + Duration::from_secs(60);
             let (minutes, mib, files) = (at.as_secs() / 60, usage.resident / MIB, usage.files);
-            println!("{minutes:>3} min: {mib} MiB, {files} open files; {life}");
+            println!("{minutes:>3} min: {mib} MiB, {files} open files; {churn}");
         }
         samples.push(Sample { at, usage });
     }
-    judge(&samples, time, &out)
+    evaluate(&samples, time, &out)
 }
 
-fn judge(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
+fn evaluate(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
     let warm = samples.iter().filter(|it| it.at >= time.mul_f64(WARM_UP));
     let warm: Vec<&Sample> = warm.collect();
     let of = |part: fn(&Usage) -> f64| {
@@ -75,10 +75,7 @@ fn judge(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
         "files_growth": files.growth(),
         "seconds_resident_files": rows.collect::<Vec<_>>(),
     });
-    if let Some(folder) = out.parent() {
-        std::fs::create_dir_all(folder)?;
-    }
-    std::fs::write(out, serde_json::to_string(&document)? + "\n")?;
+    super::write_json(out, &document)?;
     println!("as JSON: {}", out.display());
     for (what, trend, most) in [
         ("memory", memory, MEMORY_GROWTH),

@@ -1,6 +1,6 @@
 //! Shifts one host's time of day by hours or years, for all its services except Go programs.
 
-use super::strike::AWAY;
+use super::inject::OUTAGE;
 use crate::lab::Host;
 use crate::preload;
 use anyhow::{Result, ensure};
@@ -73,7 +73,7 @@ fn is_preloaded(host: &Host, unit: &str) -> Result<bool> {
 /// certificates.
 pub fn wrong(host: &Host, shift: Shift) -> Result<()> {
     set(host, shift.seconds())?;
-    sleep(AWAY);
+    sleep(OUTAGE);
     set(host, 0)
 }
 

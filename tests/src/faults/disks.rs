@@ -1,6 +1,6 @@
 //! Full disks and a damaged store.
 
-use super::strike::{AWAY, After};
+use super::inject::{Cleanup, OUTAGE};
 use crate::lab::Host;
 use anyhow::{Result, ensure};
 use std::time::Duration;
@@ -29,26 +29,26 @@ fn full(host: &Host, unit: &str, state: &str) -> Result<()> {
          dd if=/dev/zero of={state}/fill bs=4k status=none || true; systemctl start --no-block {unit}; sleep {away}; \
          rm {state}/fill; systemctl stop {unit}; {SETTLED}; umount {state}; rm -rf {state}.new; cp -a /small {state}.new; \
          umount /small; rm -rf {state}; mv {state}.new {state}; systemctl start {unit}",
-        away = AWAY.as_secs()
+        away = OUTAGE.as_secs()
     );
     script_within(host, &script)
 }
 
 /// Corrupts a few bytes of every page, because most of the database is stale and never read. The second copy stays
 /// intact.
-pub fn damage_store(host: &Host) -> Result<After> {
+pub fn damage_store(host: &Host) -> Result<Cleanup> {
     damage(
         host,
         "for at in $(seq 2048 4096 $size); do printf xxxx | dd of=$db bs=1 seek=$at conv=notrunc status=none; done",
     )
 }
 
-pub fn cut_store_short(host: &Host) -> Result<After> {
+pub fn cut_store_short(host: &Host) -> Result<Cleanup> {
     damage(host, "truncate --size=4096 $db")
 }
 
 /// The coordinator must recover without intervention.
-fn damage(host: &Host, how: &str) -> Result<After> {
+fn damage(host: &Host, how: &str) -> Result<Cleanup> {
     let script = format!(
         "set -e; systemctl kill -s KILL quorate-coordinator; systemctl stop quorate-coordinator; rm -rf {STATE}/store/db.damaged-*; \
          db={STATE}/store/db/db; size=$(stat -c %s $db); {how}; systemctl start quorate-coordinator"
@@ -59,7 +59,7 @@ fn damage(host: &Host, how: &str) -> Result<After> {
         there.contains("db.damaged-"),
         "the damage was not detected: {there}"
     );
-    Ok(After::new(|_| {
+    Ok(Cleanup::new(|_| {
         Ok("restored from the second copy".to_owned())
     }))
 }

@@ -18,7 +18,7 @@ const POLL: Duration = Duration::from_millis(10);
 pub fn ordered(mut journals: Journals, kind: &str, number: usize) -> Result<Host> {
     let (begun, mut all) = (Instant::now(), Vec::new());
     while begun.elapsed() < ORDER {
-        all.extend(journals.news());
+        all.extend(journals.new_orders());
         if let Some((host, _)) = all.iter().filter(|it| it.1 == kind).nth(number - 1) {
             return Ok(host.clone());
         }
@@ -33,13 +33,13 @@ pub fn ended_well(fleet: &Fleet, id: &str, bound: Duration) -> Result<()> {
     let ended = eventually(bound, "the operation to succeed", || {
         let watch = ["operation", "watch", id, "--progress", "plain"];
         let output = fleet.quorate_output(&watch, bound)?;
-        let said = format!("{}{}", output.stdout, output.stderr);
+        let printed = format!("{}{}", output.stdout, output.stderr);
         if output.success() {
             return Ok(Some(Ok(())));
         }
         // Retry if only the watch failed.
-        ensure!(state(fleet, id)? == "failed", "{said}");
-        Ok(Some(Err(anyhow!("the operation failed: {said}"))))
+        ensure!(state(fleet, id)? == "failed", "{printed}");
+        Ok(Some(Err(anyhow!("the operation failed: {printed}"))))
     });
     ended?
 }
@@ -59,9 +59,10 @@ fn state(fleet: &Fleet, id: &str) -> Result<String> {
 pub fn records(fleet: &Fleet) -> String {
     let mut text = String::new();
     for words in [&["operation", "list"][..], &["status", CLUSTER], &["nodes"]] {
-        let said = fleet.quorate_output(words, ANSWER);
-        let said = said.map_or_else(|error| format!("{error:#}"), |it| it.stdout + &it.stderr);
-        text.push_str(&format!("--- quorate {words:?}\n{said}\n"));
+        let printed = fleet.quorate_output(words, ANSWER);
+        let printed =
+            printed.map_or_else(|error| format!("{error:#}"), |it| it.stdout + &it.stderr);
+        text.push_str(&format!("--- quorate {words:?}\n{printed}\n"));
     }
     text + &fleet.journals()
 }

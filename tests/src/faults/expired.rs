@@ -1,8 +1,8 @@
 //! An agent whose certificate has expired. Its owner follows the fix that the agent suggests.
 
+use super::inject::{AGENT, Cleanup};
 use super::relay::authority;
-use super::scene::Scene;
-use super::strike::{AGENT, After};
+use super::testbed::Testbed;
 use crate::lab::{Host, eventually};
 use anyhow::{Context, Result, anyhow, ensure};
 use quorate_agent::identity::{AgentIdentity, Granted};
@@ -16,9 +16,9 @@ const VALIDITY: Duration = Duration::from_secs(1);
 const REPORTED: Duration = Duration::from_secs(60);
 const SUGGESTED_FIX: &str = "quorate-agent enroll --force";
 
-pub fn strike(scene: &Scene, host: &Host) -> Result<After> {
+pub fn inject(testbed: &Testbed, host: &Host) -> Result<Cleanup> {
     host.ok(["systemctl", "stop", AGENT])?;
-    expire(scene, host)?;
+    expire(testbed, host)?;
     eventually(REPORTED, "the certificate to have expired", || {
         let status = status(host)?;
         Ok(status.contains("EXPIRED").then_some(()))
@@ -33,10 +33,10 @@ pub fn strike(scene: &Scene, host: &Host) -> Result<After> {
             Ok(Some(()))
         },
     )?;
-    scene.fleet.enroll_again(host)?;
-    Ok(After::new(
-        |_| Ok("refused, then enrolled again".to_owned()),
-    ))
+    testbed.fleet.enroll_again(host)?;
+    Ok(Cleanup::new(|_| {
+        Ok("refused, then enrolled again".to_owned())
+    }))
 }
 
 /// The output of `quorate-agent status`, which fails if the agent is disconnected.
@@ -46,12 +46,12 @@ fn status(host: &Host) -> Result<String> {
 }
 
 /// Replaces the agent's certificate by one for the same identity that expires immediately.
-fn expire(scene: &Scene, host: &Host) -> Result<()> {
+fn expire(testbed: &Testbed, host: &Host) -> Result<()> {
     let paths = Paths::under(host.disk());
     let to_error = |problem: Problem| anyhow!("{host}: {problem}");
     let identity = AgentIdentity::load(&paths).map_err(to_error)?;
     let identity = identity.context("the node has no identity")?;
-    let authority = authority(&scene.fleet)?;
+    let authority = authority(&testbed.fleet)?;
     let leaf = Leaf {
         common_name: identity.node_name.clone(),
         organization: Vec::new(),

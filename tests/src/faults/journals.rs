@@ -22,18 +22,18 @@ impl Journals {
             seen: BTreeSet::new(),
         };
         let mut journals = Journals(hosts.iter().map(of).collect());
-        journals.news();
+        journals.new_orders();
         journals
     }
 
     /// The host and kind of each order that arrived since the last call.
-    pub fn news(&mut self) -> Vec<(Host, &'static str)> {
-        self.0.iter_mut().flat_map(Journal::news).collect()
+    pub fn new_orders(&mut self) -> Vec<(Host, &'static str)> {
+        self.0.iter_mut().flat_map(Journal::new_orders).collect()
     }
 }
 
 impl Journal {
-    fn news(&mut self) -> Vec<(Host, &'static str)> {
+    fn new_orders(&mut self) -> Vec<(Host, &'static str)> {
         let paths = Paths::under(self.host.disk());
         let changed = paths.journal().metadata().and_then(|it| it.modified()).ok();
         if std::mem::replace(&mut self.changed, changed) == changed {

@@ -1,7 +1,7 @@
 //! The operations that faults are injected into, and the machines that they involve.
 
+use super::case::Moment::{self, Order};
 use super::distribution::Distribution;
-use super::place::Moment::{self, Order};
 
 pub const CLUSTER: &str = "prod";
 pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];

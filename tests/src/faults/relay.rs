@@ -2,13 +2,13 @@
 //! times, reorders some and replays old ones, and drops or duplicates results. An agent must always return the same
 //! result for an order.
 
-mod desk;
+mod proxy;
 
-use super::scene::Scene;
+use super::testbed::Testbed;
 use crate::lab::{Host, Lab};
 use crate::product::Fleet;
 use anyhow::{Context, Result, bail, ensure};
-use desk::{Desk, Post};
+use proxy::{Proxy, Recorder};
 use quorate_agent::identity::AgentIdentity;
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::paths::Paths;
@@ -39,38 +39,41 @@ const READY: usize = 16;
 
 /// Runs until it is dropped.
 pub struct Relay {
-    post: Arc<Post>,
+    recorder: Arc<Recorder>,
     _runtime: Runtime,
 }
 
 impl Relay {
     /// Starts the relay and redirects all nodes to it.
-    pub fn between(scene: &Scene) -> Result<Self> {
-        let fleet = &scene.fleet;
+    pub fn between(testbed: &Testbed) -> Result<Self> {
+        let fleet = &testbed.fleet;
         let config = server_config(fleet)?;
-        let post = Arc::new(Post::default());
+        let recorder = Arc::new(Recorder::default());
         let upstream = format!("{}:{COORDINATORS}", fleet.coordinator.ip());
-        let mut desks = Vec::new();
+        let mut proxies = Vec::new();
         for (port, node) in (FIRST_PORT..).zip(&fleet.nodes) {
             let identity = AgentIdentity::load(&Paths::under(node.disk()));
             let identity = identity.map_err(|problem| anyhow::anyhow!("{node}: {problem}"))?;
             let material = identity.context("the node has no identity")?.material;
             let dialer = Dialer::new(Arc::new(Hot::new(material)));
-            desks.push((port, Desk::new(dialer, upstream.clone(), Arc::clone(&post))));
+            proxies.push((
+                port,
+                Proxy::new(dialer, upstream.clone(), Arc::clone(&recorder)),
+            ));
         }
-        let runtime = fleet.lab.beside_hosts(|| open(desks, &config))??;
+        let runtime = fleet.lab.beside_hosts(|| open(proxies, &config))??;
         let relay = Relay {
-            post,
+            recorder,
             _runtime: runtime,
         };
         redirect(fleet, |at| (Lab::GATEWAY.to_string(), FIRST_PORT + at))?;
         Ok(relay)
     }
 
-    pub fn finish(self, scene: &Scene) -> Result<String> {
-        let address = scene.fleet.coordinator.ip().to_string();
-        redirect(&scene.fleet, |_| (address.clone(), COORDINATORS))?;
-        let counts = self.post.judge()?;
+    pub fn finish(self, testbed: &Testbed) -> Result<String> {
+        let address = testbed.fleet.coordinator.ip().to_string();
+        redirect(&testbed.fleet, |_| (address.clone(), COORDINATORS))?;
+        let counts = self.recorder.verify()?;
         ensure!(
             counts.orders > 0 && counts.late > 0 && counts.lost > 0,
             "nothing was mangled: {counts:?}"
@@ -110,15 +113,15 @@ fn server_config(fleet: &Fleet) -> Result<Arc<ServerConfig>> {
 }
 
 /// The runtime's threads inherit the calling thread's network namespace.
-fn open(desks: Vec<(u16, Desk)>, config: &Arc<ServerConfig>) -> Result<Runtime> {
+fn open(proxies: Vec<(u16, Proxy)>, config: &Arc<ServerConfig>) -> Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()?;
-    for (port, desk) in desks {
+    for (port, proxy) in proxies {
         let listener = runtime.block_on(TcpListener::bind((Lab::GATEWAY, port)));
         let listener = listener.with_context(|| format!("port {port} of the relay"))?;
-        let service = AgentServer::new(desk)
+        let service = AgentServer::new(proxy)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         let connections = accept(&runtime, listener, Arc::clone(config));

@@ -1,6 +1,6 @@
 //! The results of the fault matrix.
 
-use super::place::Place;
+use super::case::Case;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -28,13 +28,13 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn failed(place: &Place, began_from: String, error: &anyhow::Error) -> Self {
+    pub fn failed(case: &Case, began_from: String, error: &anyhow::Error) -> Self {
         let first = format!("{error:#}");
         let first = first.lines().next().unwrap_or_default();
         Row {
-            fault: place.strike.name(),
-            operation: place.operation.name().to_owned(),
-            step: place.moment.to_string(),
+            fault: case.fault.name(),
+            operation: case.operation.name().to_owned(),
+            step: case.moment.to_string(),
             subject: String::new(),
             began_from,
             seconds: None,
@@ -47,10 +47,10 @@ impl Row {
         }
     }
 
-    fn is_of(&self, place: &Place) -> bool {
-        self.fault == place.strike.name()
-            && self.operation == place.operation.name()
-            && self.step == place.moment.to_string()
+    fn is_of(&self, case: &Case) -> bool {
+        self.fault == case.fault.name()
+            && self.operation == case.operation.name()
+            && self.step == case.moment.to_string()
     }
 
     /// The columns of the printed table.
@@ -136,17 +136,17 @@ impl Table {
     }
 
     /// Saves the diagnostics of a failed case.
-    pub fn keep(&self, place: &Place, said: &str) -> Result<()> {
-        let name = format!("failed {place}.log")
+    pub fn keep(&self, case: &Case, printed: &str) -> Result<()> {
+        let name = format!("failed {case}.log")
             .replace(':', "")
             .replace(' ', "-");
         let path = self.out.join(name);
         println!("details are in {}", path.display());
-        Ok(fs::write(path, said)?)
+        Ok(fs::write(path, printed)?)
     }
 
-    pub fn is_survived(&self, place: &Place) -> bool {
-        self.rows.iter().any(|row| row.good && row.is_of(place))
+    pub fn is_survived(&self, case: &Case) -> bool {
+        self.rows.iter().any(|row| row.good && row.is_of(case))
     }
 
     pub fn survived(&self) -> bool {
@@ -192,33 +192,33 @@ impl fmt::Display for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::{operation::Operation, place::Moment, strike::Strike};
+    use crate::faults::{case::Moment, inject::Fault, operation::Operation};
 
     fn row(good: bool) -> Row {
-        let place = Place::new(Strike::AgentKilled, Operation::Join, Moment::Write(3));
+        let case = Case::new(Fault::AgentKilled, Operation::Join, Moment::Write(3));
         Row {
             good,
-            ..Row::failed(&place, String::new(), &anyhow::anyhow!("no | way"))
+            ..Row::failed(&case, String::new(), &anyhow::anyhow!("no | way"))
         }
     }
 
     #[test]
     fn a_resumed_run_keeps_passed_rows_and_replaces_failed_ones() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::new(Strike::AgentKilled, Operation::Join, Moment::Write(3));
+        let case = Case::new(Fault::AgentKilled, Operation::Join, Moment::Write(3));
         let mut table = Table::open(folder.path(), false).unwrap();
         table.push(row(false)).unwrap();
-        assert!(!table.survived() && !table.is_survived(&place));
+        assert!(!table.survived() && !table.is_survived(&case));
 
         let mut table = Table::open(folder.path(), true).unwrap();
         assert!(!table.survived());
         table.push(row(true)).unwrap();
         let again = Table::open(folder.path(), true).unwrap();
         assert_eq!(again.rows, [row(true)]);
-        assert!(again.survived() && again.is_survived(&place));
-        assert!(!again.is_survived(&Place {
+        assert!(again.survived() && again.is_survived(&case));
+        assert!(!again.is_survived(&Case {
             moment: Moment::Write(4),
-            ..place
+            ..case
         }));
         let markdown = fs::read_to_string(folder.path().join("table.md")).unwrap();
         assert!(markdown.contains("no / way"), "{markdown}");

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::place::Place;
+use super::layout::Layout;
 use super::{base, cache, lock, machine};
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
@@ -79,9 +79,9 @@ fn download(releases: &[Debian], status: &Path, verb: &[&str], names: &[&str]) -
     let status = status.to_string_lossy();
     let key = [&codenames[..], &[status.as_ref()], &names].concat();
     cache::folder("debs", &key, |out| {
-        let place = Place::from_env()?;
-        let state = place.home().join(format!("apt-{}", codenames.join("-")));
-        let _lock = lock::shared_resource(&place, &state)?;
+        let layout = Layout::from_env()?;
+        let state = layout.home().join(format!("apt-{}", codenames.join("-")));
+        let _lock = lock::shared_resource(&layout, &state)?;
         for folder in ["lists/partial", "none"] {
             fs::create_dir_all(state.join(folder))?;
         }

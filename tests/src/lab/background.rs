@@ -20,7 +20,7 @@ use super::wait::eventually;
 pub struct Background {
     what: String,
     child: Child,
-    said: File,
+    printed: File,
 }
 
 impl Host {
@@ -29,15 +29,21 @@ impl Host {
         let args = words(args);
         let what = format!("{self}: `{}`", shown(&args));
         let start = || -> Result<Background> {
-            let said = tempfile::tempfile()?;
+            let printed = tempfile::tempfile()?;
             let mut command = self.command(&args)?;
             command.stdin(Stdio::null());
-            command.stdout(said.try_clone()?).stderr(said.try_clone()?);
+            command
+                .stdout(printed.try_clone()?)
+                .stderr(printed.try_clone()?);
             // Use a new process group, because killing only nsenter would leave the command running.
             command.process_group(0);
             let child = command.spawn()?;
             let what = what.clone();
-            Ok(Background { what, child, said })
+            Ok(Background {
+                what,
+                child,
+                printed,
+            })
         };
         start().with_context(|| format!("cannot start {what}"))
     }
@@ -53,17 +59,17 @@ impl Background {
     pub fn wait(&mut self, timeout: Duration) -> Result<i32> {
         let what = format!("{} to exit", self.what);
         let ended = eventually(timeout, &what, || self.ended());
-        let said = self.said().unwrap_or_default();
-        ended.with_context(|| format!("its output so far: {said}"))
+        let printed = self.printed().unwrap_or_default();
+        ended.with_context(|| format!("its output so far: {printed}"))
     }
 
     /// Standard output and standard error so far, interleaved.
-    pub fn said(&self) -> Result<String> {
+    pub fn printed(&self) -> Result<String> {
         let mut bytes = Vec::new();
         let mut part = [0; 8192];
         loop {
             // Read at an explicit offset, because the running command shares the file position.
-            match self.said.read_at(&mut part, bytes.len() as u64)? {
+            match self.printed.read_at(&mut part, bytes.len() as u64)? {
                 0 => return Ok(String::from_utf8_lossy(&bytes).into_owned()),
                 read => bytes.extend_from_slice(&part[..read]),
             }

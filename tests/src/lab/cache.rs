@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use super::layout::{Layout, digest};
 use super::lock;
-use super::place::{Place, digest};
 
 /// The directory for this kind and key. If it does not exist, `make` fills an empty one, which is renamed into place
 /// only on success.
 pub fn folder(kind: &str, key: &[&str], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
-    let place = Place::from_env()?;
-    let folder = place.home().join(format!("{kind}-{:016x}", digest(key)));
-    let _lock = lock::shared_resource(&place, &folder)?;
+    let layout = Layout::from_env()?;
+    let folder = layout.home().join(format!("{kind}-{:016x}", digest(key)));
+    let _lock = lock::shared_resource(&layout, &folder)?;
     if folder.is_dir() {
         return Ok(folder);
     }

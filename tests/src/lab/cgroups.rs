@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use super::layout::Layout;
 use super::machine;
-use super::place::Place;
 use super::wait::eventually;
 
 const ROOT: &str = "/sys/fs/cgroup";
@@ -51,8 +51,8 @@ pub(super) struct Cgroups {
 impl Cgroups {
     /// Creates the cgroups below those of this process. Their paths are written to `list` first, so that another
     /// process can remove them.
-    pub(super) fn make(place: &Place, name: &str, list: &Path) -> Result<Self> {
-        let scoped = place.scoped(name);
+    pub(super) fn make(layout: &Layout, name: &str, list: &Path) -> Result<Self> {
+        let scoped = layout.scoped(name);
         let groups = if unified() {
             // Directly below the root, because a cgroup that has processes cannot delegate controllers.
             vec![Path::new(ROOT).join(scoped)]

@@ -18,7 +18,7 @@ impl Host {
             let supervisor = self.supervisor().context("it is not running")?;
             // Disconnect first, because the kernel would close the killed processes' connections, which a power cut
             // does not.
-            network::set_link(self.place(), self.name(), false)?;
+            network::set_link(self.layout(), self.name(), false)?;
             // Frozen processes cannot be killed.
             self.resume()?;
             sweep::stop(supervisor)?;
@@ -64,7 +64,7 @@ impl Host {
         if !self.running() {
             return Ok(());
         }
-        network::set_link(self.place(), self.name(), !cut)
+        network::set_link(self.layout(), self.name(), !cut)
             .with_context(|| format!("{self}: cannot change its link state"))
     }
 
@@ -81,12 +81,12 @@ impl Host {
 
     /// Silently drops traffic from this host to `other`, in that direction only.
     pub fn cut_towards(&self, other: &Host) -> Result<()> {
-        network::set_blocked(self.place(), self.name(), other.name(), true)
+        network::set_blocked(self.layout(), self.name(), other.name(), true)
             .with_context(|| format!("{self}: cannot cut it off towards {other}"))
     }
 
     pub fn heal_towards(&self, other: &Host) -> Result<()> {
-        network::set_blocked(self.place(), self.name(), other.name(), false)
+        network::set_blocked(self.layout(), self.name(), other.name(), false)
             .with_context(|| format!("{self}: cannot heal it towards {other}"))
     }
 

@@ -12,9 +12,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::mount::{MsFlags, mount};
 
 use super::cgroups::Cgroups;
+use super::layout::Layout;
 use super::network;
 use super::nspawn;
-use super::place::Place;
 use super::processes::{Process, init_of, supervisors_below};
 use super::shared::Shared;
 use super::sweep;
@@ -73,7 +73,7 @@ impl Host {
 
     /// The host's disk as the machine sees it, to read or change while the host is off.
     pub fn disk(&self) -> PathBuf {
-        self.place().root(self.name())
+        self.layout().root(self.name())
     }
 
     /// Lays out a fresh disk over the base root.
@@ -117,7 +117,7 @@ impl Host {
     pub fn boot(&self) -> Result<()> {
         self.start()
             .with_context(|| format!("{self}: cannot boot"))?;
-        let console = self.place().console(self.name());
+        let console = self.layout().console(self.name());
         let up = eventually(BOOT, &format!("{self} to be up"), || {
             if let Some(status) = self.child_ended()? {
                 return Ok(Some(Err(anyhow!("{self}: systemd-nspawn ended: {status}"))));
@@ -139,13 +139,13 @@ impl Host {
 
     fn start(&self) -> Result<()> {
         ensure!(!self.running(), "it is running already");
-        let place = self.place();
+        let layout = self.layout();
         // As after a power-on, no connection, route or firewall rule remains.
         self.power_off()?;
-        network::plug(place, self.name(), self.ip())?;
-        network::set_link(place, self.name(), !self.state().cut)?;
-        let cgroups = Cgroups::make(place, self.name(), &self.cgroup_list())?;
-        let console = File::create(place.console(self.name()))?;
+        network::plug(layout, self.name(), self.ip())?;
+        network::set_link(layout, self.name(), !self.state().cut)?;
+        let cgroups = Cgroups::make(layout, self.name(), &self.cgroup_list())?;
+        let console = File::create(layout.console(self.name()))?;
         let mut command = cgroups.enter();
         nspawn::complete(&mut command, self, &self.0.shared.shares());
         command.stdin(Stdio::null());
@@ -178,9 +178,9 @@ impl Host {
         state.supervisor = None;
         drop(state);
         self.reap();
-        network::unplug(self.place(), self.name())?;
+        network::unplug(self.layout(), self.name())?;
         let cgroups = self.cgroups()?;
-        sweep::stop_strays(&cgroups)?;
+        sweep::kill_leftovers(&cgroups)?;
         cgroups.remove()
     }
 
@@ -230,12 +230,12 @@ impl Host {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn place(&self) -> &Place {
-        &self.0.shared.place
+    pub(super) fn layout(&self) -> &Layout {
+        &self.0.shared.layout
     }
 
     pub(super) fn dir(&self) -> PathBuf {
-        self.place().host_dir(self.name())
+        self.layout().host_dir(self.name())
     }
 
     fn cgroup_list(&self) -> PathBuf {

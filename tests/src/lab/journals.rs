@@ -6,17 +6,17 @@ use std::thread;
 use anyhow::Result;
 
 use super::host::Host;
+use super::layout::Layout;
 use super::machine;
-use super::place::Place;
 
 /// Saves each host's journal in a directory named after the test, before the disks are deleted.
-pub(super) fn save(place: &Place, hosts: &[Host]) -> Result<()> {
+pub(super) fn save(layout: &Layout, hosts: &[Host]) -> Result<()> {
     if hosts.is_empty() {
         return Ok(());
     }
     let thread = thread::current();
     // cargo names the thread of a test after the test.
-    let dir = place.journals_dir(thread.name().unwrap_or("main"));
+    let dir = layout.journals_dir(thread.name().unwrap_or("main"));
     if dir.exists() {
         fs::remove_dir_all(&dir)?;
     }

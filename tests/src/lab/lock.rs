@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use nix::fcntl::{Flock, FlockArg};
 
-use super::place::Place;
+use super::layout::Layout;
 
 /// What the machine must have; tests/run installs it.
 const TOOLS: &[&str] = &[
@@ -23,34 +23,37 @@ const TOOLS: &[&str] = &[
 ];
 
 /// Checks what the lab needs, makes its folder and takes the lock.
-pub(super) fn prepare(place: &Place) -> Result<Flock<File>> {
-    match Flock::lock(file(place)?, FlockArg::LockExclusiveNonblock) {
+pub(super) fn prepare(layout: &Layout) -> Result<Flock<File>> {
+    match Flock::lock(file(layout)?, FlockArg::LockExclusiveNonblock) {
         Ok(lock) => Ok(lock),
         Err((file, _)) => {
-            eprintln!("lab: waiting for another user of {}", place.dir().display());
-            wait(file, &place.lock_file())
+            eprintln!(
+                "lab: waiting for another user of {}",
+                layout.dir().display()
+            );
+            wait(file, &layout.lock_file())
         }
     }
 }
 
 /// Like [`prepare`], but returns None if the lab is in use.
-pub(super) fn prepare_if_free(place: &Place) -> Result<Option<Flock<File>>> {
-    Ok(Flock::lock(file(place)?, FlockArg::LockExclusiveNonblock).ok())
+pub(super) fn prepare_if_free(layout: &Layout) -> Result<Option<Flock<File>>> {
+    Ok(Flock::lock(file(layout)?, FlockArg::LockExclusiveNonblock).ok())
 }
 
 /// Locks something in the lab's home that labs share, such as a cached folder.
-pub(super) fn shared_resource(place: &Place, resource: &Path) -> Result<Flock<File>> {
-    prepare_folder(place)?;
+pub(super) fn shared_resource(layout: &Layout, resource: &Path) -> Result<Flock<File>> {
+    prepare_folder(layout)?;
     let path = resource.with_extension("lock");
     wait(open(&path)?, &path)
 }
 
-fn file(place: &Place) -> Result<File> {
-    prepare_folder(place)?;
-    open(&place.lock_file())
+fn file(layout: &Layout) -> Result<File> {
+    prepare_folder(layout)?;
+    open(&layout.lock_file())
 }
 
-fn prepare_folder(place: &Place) -> Result<()> {
+fn prepare_folder(layout: &Layout) -> Result<()> {
     ensure!(
         nix::unistd::geteuid().is_root(),
         "the lab boots real hosts and must run as root; tests/run sets everything up"
@@ -65,7 +68,7 @@ fn prepare_folder(place: &Place) -> Result<()> {
     );
     // Only root may read it, because hosts contain keys.
     let mut dir = DirBuilder::new();
-    Ok(dir.recursive(true).mode(0o700).create(place.dir())?)
+    Ok(dir.recursive(true).mode(0o700).create(layout.dir())?)
 }
 
 fn open(path: &Path) -> Result<File> {

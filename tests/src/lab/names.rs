@@ -6,8 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
+use super::layout::Layout;
 use super::network;
-use super::place::Place;
 use super::record::Record;
 
 /// Marks the lab's lines. All other lines are preserved.
@@ -15,7 +15,7 @@ const MARKER: &str = " # lab";
 
 /// Writes the names of all hosts to all hosts. `n1` is the IPv4 address and `n1-v6` the IPv6 address, so that a test
 /// chooses the family explicitly.
-pub(super) fn write_all(place: &Place, record: &Record) -> Result<()> {
+pub(super) fn write_all(layout: &Layout, record: &Record) -> Result<()> {
     let mut lines = vec!["127.0.0.1 localhost".to_owned(), "::1 localhost".to_owned()];
     for (name, ip) in &record.hosts {
         lines.push(format!("{ip} {name}"));
@@ -25,7 +25,7 @@ pub(super) fn write_all(place: &Place, record: &Record) -> Result<()> {
         lines.extend(addresses.iter().map(|ip| format!("{ip} {alias}")));
     }
     for name in record.hosts.keys() {
-        let etc = place.root(name).join("etc");
+        let etc = layout.root(name).join("etc");
         if etc.is_dir() {
             let file = etc.join("hosts");
             write(&file, &lines).with_context(|| format!("cannot write {}", file.display()))?;

@@ -10,8 +10,8 @@ use std::thread;
 use anyhow::{Context, Result, anyhow, ensure};
 use nix::sched::{CloneFlags, setns};
 
+use super::layout::Layout;
 use super::machine;
-use super::place::Place;
 
 const SWITCH: &str = "switch";
 const BRIDGE: &str = "br0";
@@ -48,8 +48,8 @@ pub(super) fn ipv6_of(ip: Ipv4Addr) -> Ipv6Addr {
 }
 
 /// Creates the switch unless it exists.
-pub(super) fn make_switch(place: &Place) -> Result<()> {
-    let switch = place.scoped(SWITCH);
+pub(super) fn make_switch(layout: &Layout) -> Result<()> {
+    let switch = layout.scoped(SWITCH);
     if exists(&switch)? {
         return Ok(());
     }
@@ -76,12 +76,12 @@ pub(super) fn make_switch(place: &Place) -> Result<()> {
         "nodad",
     ])?;
     in_switch(&["link", "set", BRIDGE, "up"])?;
-    nft(place, CUTS).context("cannot install the switch's partition rules")
+    nft(layout, CUTS).context("cannot install the switch's partition rules")
 }
 
 /// Gives a host a fresh network namespace and a cable to the switch, whose link is still down.
-pub(super) fn plug(place: &Place, name: &str, address: Ipv4Addr) -> Result<()> {
-    let (switch, netns, cable) = (place.scoped(SWITCH), place.scoped(name), cable(name));
+pub(super) fn plug(layout: &Layout, name: &str, address: Ipv4Addr) -> Result<()> {
+    let (switch, netns, cable) = (layout.scoped(SWITCH), layout.scoped(name), cable(name));
     let [_, _, _, last] = address.octets();
     // A fixed MAC address keeps the peers' neighbour tables valid across boots.
     let mac = format!("02:77:00:00:00:{last:02x}");
@@ -101,8 +101,8 @@ pub(super) fn plug(place: &Place, name: &str, address: Ipv4Addr) -> Result<()> {
 }
 
 /// Deletes the cable and the namespace, with its connections, routes and firewall rules.
-pub(super) fn unplug(place: &Place, name: &str) -> Result<()> {
-    let (switch, netns, cable) = (place.scoped(SWITCH), place.scoped(name), cable(name));
+pub(super) fn unplug(layout: &Layout, name: &str) -> Result<()> {
+    let (switch, netns, cable) = (layout.scoped(SWITCH), layout.scoped(name), cable(name));
     if exists(&switch)? && ip_in(&switch, &["link", "show", "dev", &cable]).is_ok() {
         ip_in(&switch, &["link", "del", "dev", &cable])?;
     }
@@ -113,26 +113,26 @@ pub(super) fn unplug(place: &Place, name: &str) -> Result<()> {
 }
 
 /// Sets a host's link up or down.
-pub(super) fn set_link(place: &Place, name: &str, up: bool) -> Result<()> {
+pub(super) fn set_link(layout: &Layout, name: &str, up: bool) -> Result<()> {
     let state = if up { "up" } else { "down" };
-    let switch = place.scoped(SWITCH);
+    let switch = layout.scoped(SWITCH);
     ip_in(&switch, &["link", "set", "dev", &cable(name), state])
 }
 
 /// Blocks or unblocks traffic from one host to another.
-pub(super) fn set_blocked(place: &Place, from: &str, to: &str, blocked: bool) -> Result<()> {
+pub(super) fn set_blocked(layout: &Layout, from: &str, to: &str, blocked: bool) -> Result<()> {
     let pair = format!("{{ \"{}\" . \"{}\" }}", cable(from), cable(to));
     // Always add the element first, because deleting a missing one is an error.
     let mut rules = format!("add element bridge lab cuts {pair}\n");
     if !blocked {
         rules.push_str(&format!("delete element bridge lab cuts {pair}\n"));
     }
-    nft(place, &rules)
+    nft(layout, &rules)
 }
 
 /// Deletes every network namespace of the lab.
-pub(super) fn remove_all(place: &Place) -> Result<()> {
-    let prefix = place.prefix();
+pub(super) fn remove_all(layout: &Layout) -> Result<()> {
+    let prefix = layout.prefix();
     for netns in list()?.iter().filter(|netns| netns.starts_with(&prefix)) {
         ip(["netns", "del", netns])?;
     }
@@ -140,14 +140,14 @@ pub(super) fn remove_all(place: &Place) -> Result<()> {
 }
 
 /// Runs a command of the machine on the switch, beside the hosts.
-pub(super) fn run_on_switch(place: &Place, args: &[&str]) -> Result<String> {
-    let switch = place.scoped(SWITCH);
+pub(super) fn run_on_switch(layout: &Layout, args: &[&str]) -> Result<String> {
+    let switch = layout.scoped(SWITCH);
     machine::run("ip", ["netns", "exec", &switch].iter().chain(args))
 }
 
 /// Runs `work` on a new thread in the switch's namespace, so that the caller's namespace is unchanged.
-pub(super) fn on_switch<T: Send>(place: &Place, work: impl FnOnce() -> T + Send) -> Result<T> {
-    let path = netns_path(place, SWITCH);
+pub(super) fn on_switch<T: Send>(layout: &Layout, work: impl FnOnce() -> T + Send) -> Result<T> {
+    let path = netns_path(layout, SWITCH);
     let namespace = File::open(&path).with_context(|| format!("cannot open {path}"))?;
     thread::scope(|scope| {
         let worker = scope.spawn(|| -> Result<T> {
@@ -162,8 +162,8 @@ pub(super) fn on_switch<T: Send>(place: &Place, work: impl FnOnce() -> T + Send)
 }
 
 /// The path by which a process joins a host's network.
-pub(super) fn netns_path(place: &Place, name: &str) -> String {
-    format!("/run/netns/{}", place.scoped(name))
+pub(super) fn netns_path(layout: &Layout, name: &str) -> String {
+    format!("/run/netns/{}", layout.scoped(name))
 }
 
 fn cable(name: &str) -> String {
@@ -180,8 +180,8 @@ fn list() -> Result<Vec<String>> {
     Ok(output.lines().filter_map(first_word).collect())
 }
 
-fn nft(place: &Place, rules: &str) -> Result<()> {
-    let switch = place.scoped(SWITCH);
+fn nft(layout: &Layout, rules: &str) -> Result<()> {
+    let switch = layout.scoped(SWITCH);
     let mut command = Command::new("ip");
     command.args(["netns", "exec", &switch, "nft", "-f", "-"]);
     machine::finish(&mut command, rules.as_bytes()).map(drop)

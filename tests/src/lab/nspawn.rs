@@ -16,16 +16,16 @@ const OWN_FOLDERS: &[(&str, &str)] = &[
 
 /// Adds program, arguments and environment to a command that enters the host's cgroups.
 pub(super) fn complete(command: &mut Command, host: &Host, shares: &[(PathBuf, PathBuf)]) {
-    let place = host.place();
+    let layout = host.layout();
     let option = |name: &str, value: &str| format!("--{name}={value}");
     command.args([
         "systemd-nspawn".to_owned(),
         option("directory", &host.disk().to_string_lossy()),
-        option("machine", &place.scoped(host.name())),
+        option("machine", &layout.scoped(host.name())),
         option("hostname", host.name()),
         option(
             "network-namespace-path",
-            &network::netns_path(place, host.name()),
+            &network::netns_path(layout, host.name()),
         ),
     ]);
     command.args([

@@ -11,7 +11,7 @@ use nix::fcntl::Flock;
 
 use super::apt::{self, Debian};
 use super::host::Host;
-use super::place::Place;
+use super::layout::Layout;
 use super::shared::{Shared, lock as locked};
 use super::sweep::sweep;
 use super::{base, cgroups, journals, lock, network};
@@ -36,25 +36,25 @@ impl Lab {
 
     /// Like [`Self::open`], with hosts of this release.
     pub fn open_on(release: Debian) -> Result<Self> {
-        let place = Place::from_env()?;
+        let layout = Layout::from_env()?;
         let mut locks = Vec::new();
-        for place in [&place, &place.beside()?] {
-            locks.push(lock::prepare(place)?);
-            sweep(place).context("cannot remove what an earlier run left")?;
+        for layout in [&layout, &layout.beside()?] {
+            locks.push(lock::prepare(layout)?);
+            sweep(layout).context("cannot remove what an earlier run left")?;
         }
-        Self::with(place, release, locks)
+        Self::with(layout, release, locks)
     }
 
     /// Like [`Self::open`], but another test may run at the same time. For tests that are mostly idle and have no tight
     /// time limits.
     pub fn open_beside() -> Result<Self> {
         // `lab sh` and `lab list` look for kept hosts only in the first lab.
-        if Place::keep() {
+        if Layout::keep() {
             return Self::open();
         }
-        let first = Place::from_env()?;
+        let first = Layout::from_env()?;
         let second = first.beside()?;
-        let (place, lock) = if let Some(lock) = lock::prepare_if_free(&first)? {
+        let (layout, lock) = if let Some(lock) = lock::prepare_if_free(&first)? {
             (first, lock)
         } else if let Some(lock) = lock::prepare_if_free(&second)? {
             (second, lock)
@@ -62,52 +62,56 @@ impl Lab {
             let lock = lock::prepare(&first)?;
             (first, lock)
         };
-        sweep(&place).context("cannot remove what an earlier run left")?;
-        Self::with(place, Debian::Bookworm, vec![lock])
+        sweep(&layout).context("cannot remove what an earlier run left")?;
+        Self::with(layout, Debian::Bookworm, vec![lock])
     }
 
     /// Opens one of several labs that a single command runs in parallel.
     pub fn open_numbered(number: usize) -> Result<Self> {
-        let place = Place::from_env()?.numbered(number)?;
-        let lock = lock::prepare(&place)?;
-        sweep(&place).context("cannot remove what an earlier run left")?;
-        Self::with(place, Debian::Bookworm, vec![lock])
+        let layout = Layout::from_env()?.numbered(number)?;
+        let lock = lock::prepare(&layout)?;
+        sweep(&layout).context("cannot remove what an earlier run left")?;
+        Self::with(layout, Debian::Bookworm, vec![lock])
     }
 
     /// The lab with the hosts another process left running (`lab up`, `QUORATE_LAB_KEEP=1`).
     pub fn attach() -> Result<Self> {
-        let place = Place::from_env()?;
-        let lock = lock::prepare(&place)?;
-        Self::with(place, Debian::Bookworm, vec![lock])
+        let layout = Layout::from_env()?;
+        let lock = lock::prepare(&layout)?;
+        Self::with(layout, Debian::Bookworm, vec![lock])
     }
 
     /// Removes all hosts of the lab, whoever made them.
     pub fn clean() -> Result<()> {
-        let place = Place::from_env()?;
-        let numbered = (1..).map_while(|it| place.numbered(it).ok().filter(|it| it.dir().exists()));
-        for place in [place.clone(), place.beside()?].into_iter().chain(numbered) {
-            let _lock = lock::prepare(&place)?;
-            sweep(&place)?;
+        let layout = Layout::from_env()?;
+        let numbered =
+            (1..).map_while(|it| layout.numbered(it).ok().filter(|it| it.dir().exists()));
+        for layout in [layout.clone(), layout.beside()?]
+            .into_iter()
+            .chain(numbered)
+        {
+            let _lock = lock::prepare(&layout)?;
+            sweep(&layout)?;
         }
         Ok(())
     }
 
     /// The existing hosts. Takes no lock, so it works while the lab is in use.
-    pub fn look() -> Result<Vec<Host>> {
-        let place = Place::from_env()?;
-        let shared = Shared::new(place, PathBuf::new())?;
+    pub fn inspect() -> Result<Vec<Host>> {
+        let layout = Layout::from_env()?;
+        let shared = Shared::new(layout, PathBuf::new())?;
         Ok(Arc::new(shared).existing())
     }
 
-    fn with(place: Place, release: Debian, locks: Vec<Flock<File>>) -> Result<Self> {
+    fn with(layout: Layout, release: Debian, locks: Vec<Flock<File>>) -> Result<Self> {
         let base = base::prepare(release)?;
-        let making = lock::shared_resource(&place, &place.home().join("machine"))?;
+        let making = lock::shared_resource(&layout, &layout.home().join("machine"))?;
         cgroups::prepare_machine().context("cannot prepare the machine's cgroups")?;
-        network::make_switch(&place).context("cannot create the lab's network")?;
+        network::make_switch(&layout).context("cannot create the lab's network")?;
         drop(making);
-        let shared = Arc::new(Shared::new(place, base)?);
+        let shared = Arc::new(Shared::new(layout, base)?);
         let hosts = shared.existing();
-        let keep = Place::keep();
+        let keep = Layout::keep();
         Ok(Self {
             shared,
             hosts: Mutex::new(hosts),
@@ -167,12 +171,12 @@ impl Lab {
 
     /// Runs a command of the machine in the lab's network, beside the hosts (at 10.77.0.1).
     pub fn run_beside_hosts(&self, args: &[&str]) -> Result<String> {
-        network::run_on_switch(&self.shared.place, args)
+        network::run_on_switch(&self.shared.layout, args)
     }
 
     /// Runs `work` in the lab's network. The sockets and threads that it creates stay in that network.
     pub fn beside_hosts<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
-        network::on_switch(&self.shared.place, work)
+        network::on_switch(&self.shared.layout, work)
     }
 
     /// All hosts that still exist.
@@ -228,10 +232,10 @@ impl Drop for Lab {
             return;
         }
         // Always save them, because a test that returns an error does not panic.
-        if let Err(error) = journals::save(&self.shared.place, &self.all()) {
+        if let Err(error) = journals::save(&self.shared.layout, &self.all()) {
             eprintln!("lab: cannot save the hosts' journals: {error:#}");
         }
-        if let Err(error) = sweep(&self.shared.place) {
+        if let Err(error) = sweep(&self.shared.layout) {
             eprintln!("lab: cannot remove the hosts: {error:#}");
         }
         for host in locked(&self.hosts).drain(..) {

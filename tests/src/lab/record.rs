@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::layout::{Layout, check_name};
 use super::network;
-use super::place::{Place, check_name};
 
 const FIRST_FREE: u8 = 11;
 
@@ -20,8 +20,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn load(place: &Place) -> Result<Self> {
-        let file = place.record_file();
+    pub(super) fn load(layout: &Layout) -> Result<Self> {
+        let file = layout.record_file();
         match fs::read(&file) {
             Ok(bytes) => serde_json::from_slice(&bytes)
                 .with_context(|| format!("cannot parse {}", file.display())),
@@ -30,8 +30,8 @@ impl Record {
         }
     }
 
-    pub(super) fn save(&self, place: &Place) -> Result<()> {
-        let file = place.record_file();
+    pub(super) fn save(&self, layout: &Layout) -> Result<()> {
+        let file = layout.record_file();
         let unfinished = file.with_extension("unfinished");
         fs::write(&unfinished, serde_json::to_vec_pretty(self)?)?;
         fs::rename(&unfinished, &file).with_context(|| format!("cannot write {}", file.display()))

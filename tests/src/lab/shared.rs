@@ -7,22 +7,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::Result;
 
 use super::host::Host;
+use super::layout::Layout;
 use super::names;
-use super::place::Place;
 use super::record::Record;
 
 pub(super) struct Shared {
-    pub place: Place,
+    pub layout: Layout,
     pub base: PathBuf,
     record: Mutex<Record>,
     shares: Mutex<Vec<(PathBuf, PathBuf)>>,
 }
 
 impl Shared {
-    pub(super) fn new(place: Place, base: PathBuf) -> Result<Self> {
-        let record = Mutex::new(Record::load(&place)?);
+    pub(super) fn new(layout: Layout, base: PathBuf) -> Result<Self> {
+        let record = Mutex::new(Record::load(&layout)?);
         Ok(Self {
-            place,
+            layout,
             base,
             record,
             shares: Mutex::default(),
@@ -40,9 +40,9 @@ impl Shared {
         let mut record = lock(&self.record);
         // Save even after a partial failure, so that a later run can clean up.
         let changed = change(&mut record);
-        record.save(&self.place)?;
+        record.save(&self.layout)?;
         changed?;
-        names::write_all(&self.place, &record)
+        names::write_all(&self.layout, &record)
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

@@ -8,14 +8,14 @@ use anyhow::{Context, Result, bail};
 use nix::mount::{MntFlags, umount2};
 
 use super::cgroups::Cgroups;
+use super::layout::Layout;
 use super::network;
-use super::place::Place;
 use super::processes::{Process, init_of, supervisors_below};
 use super::wait::eventually;
 
 /// Removes all of the lab's hosts. Caches (base root, packages) are kept.
-pub(super) fn sweep(place: &Place) -> Result<()> {
-    let hosts = place.hosts_dir();
+pub(super) fn sweep(layout: &Layout) -> Result<()> {
+    let hosts = layout.hosts_dir();
     let mut cgroups = Vec::new();
     for entry in fs::read_dir(&hosts).into_iter().flatten() {
         let listed = Cgroups::listed(&entry?.path().join("cgroups"))?;
@@ -26,13 +26,13 @@ pub(super) fn sweep(place: &Place) -> Result<()> {
     for supervisor in supervisors_below(&hosts) {
         stop(supervisor)?;
     }
-    network::remove_all(place)?;
+    network::remove_all(layout)?;
     for host in cgroups {
-        stop_strays(&host)?;
+        kill_leftovers(&host)?;
         host.remove()?;
     }
     remove_dir(&hosts)?;
-    match fs::remove_file(place.record_file()) {
+    match fs::remove_file(layout.record_file()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),
     }
@@ -57,7 +57,7 @@ pub(super) fn stop(supervisor: Process) -> Result<()> {
 }
 
 /// Kills the processes left in a dead host's cgroups, which are commands that were just entering it.
-pub(super) fn stop_strays(cgroups: &Cgroups) -> Result<()> {
+pub(super) fn kill_leftovers(cgroups: &Cgroups) -> Result<()> {
     for pid in cgroups.processes() {
         if let Some(process) = Process::of(pid) {
             process.kill()?;

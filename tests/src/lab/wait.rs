@@ -11,7 +11,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 const BUSY: u32 = 2;
 
 /// The time to wait for something that takes up to `time` on an idle machine.
-pub fn patience(time: Duration) -> Duration {
+pub fn with_margin(time: Duration) -> Duration {
     time * BUSY
 }
 
@@ -24,7 +24,7 @@ pub fn eventually<T>(
     what: &str,
     mut observe: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let timeout = patience(timeout);
+    let timeout = with_margin(timeout);
     let start = Instant::now();
     let mut pause = FIRST_PAUSE;
     let mut attempts = 0_u32;

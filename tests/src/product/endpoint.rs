@@ -46,13 +46,13 @@ pub fn begin_external(fleet: &Fleet, cluster: &str, to: &Target, soak: &str) -> 
 /// Requests a rotation that a safety rule must refuse, and returns the output.
 pub fn refused_external(fleet: &Fleet, cluster: &str, to: &Target) -> Result<String> {
     let output = request_rotation(fleet, cluster, to, HELD, &["--external"])?;
-    let said = format!("{}{}", output.stdout, output.stderr);
+    let printed = format!("{}{}", output.stdout, output.stderr);
     ensure!(
         output.status == REFUSED,
-        "endpoint rotate to {to} ended with {}, not {REFUSED}: {said}",
+        "endpoint rotate to {to} ended with {}, not {REFUSED}: {printed}",
         output.status
     );
-    Ok(said)
+    Ok(printed)
 }
 
 fn request_rotation(
@@ -77,9 +77,7 @@ fn begun(fleet: &Fleet, output: Output) -> Result<String> {
         output.stdout,
         output.stderr
     );
-    let operations = fleet.json(&["operation", "list"])?;
-    let id = operations["operations"][0]["id"].as_str();
-    Ok(id.context("no operation")?.to_owned())
+    fleet.newest_operation()
 }
 
 /// Runs an `endpoint` subcommand such as `rollback` or `drop`. It waits for the operation unless `words` has
@@ -102,16 +100,7 @@ pub fn change(fleet: &Fleet, cluster: &str, words: &[&str]) -> Result<()> {
 
 /// Waits until the operation succeeds.
 pub fn finish(fleet: &Fleet, operation: &str) -> Result<()> {
-    let output = fleet.quorate_output(&["operation", "watch", operation], STAGE)?;
-    ensure!(
-        output.success(),
-        "the rotation ended with {}:\n{}{}\n{}",
-        output.status,
-        output.stdout,
-        output.stderr,
-        fleet.journals()
-    );
-    Ok(())
+    fleet.wait_operation(operation, STAGE)
 }
 
 /// Waits until the rotation is in this stage or a later one, and returns the stage.
@@ -154,7 +143,7 @@ fn rank(stage: &str) -> Result<usize> {
 
 /// Checks that no rotation is in progress, every managed reference points to this endpoint, and every member has the
 /// SANs that it needs.
-pub fn in_line(shown: &Value, endpoint: &Target) -> Result<()> {
+pub fn is_converged(shown: &Value, endpoint: &Target) -> Result<()> {
     ensure!(
         shown["rotation"].is_null(),
         "a rotation is in progress: {shown:#}"
@@ -187,12 +176,12 @@ pub fn in_line(shown: &Value, endpoint: &Target) -> Result<()> {
     Ok(())
 }
 
-/// Waits until [`in_line`] passes. Agents report every few seconds.
-pub fn wait_in_line(fleet: &Fleet, cluster: &str, endpoint: &Target) -> Result<()> {
+/// Waits until [`is_converged`] passes. Agents report every few seconds.
+pub fn wait_converged(fleet: &Fleet, cluster: &str, endpoint: &Target) -> Result<()> {
     eventually(
         Duration::from_secs(60),
         "all endpoint references to be current",
-        || in_line(&show(fleet, cluster)?, endpoint).map(Some),
+        || is_converged(&show(fleet, cluster)?, endpoint).map(Some),
     )
 }
 
@@ -220,7 +209,7 @@ mod tests {
             port: 2379,
             at: [10, 77, 0, 20].into(),
         };
-        in_line(&shown(), &target).unwrap();
+        is_converged(&shown(), &target).unwrap();
         for (pointer, value) in [
             ("/endpoint/port", json!(2380)),
             ("/endpoint/host", json!("10.77.0.21")),
@@ -233,7 +222,7 @@ mod tests {
         ] {
             let mut shown = shown();
             *shown.pointer_mut(pointer).unwrap() = value;
-            assert!(in_line(&shown, &target).is_err(), "{pointer}");
+            assert!(is_converged(&shown, &target).is_err(), "{pointer}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A coordinator and enrolled nodes.
 
 use super::packages::{Packages, packages};
-use crate::lab::{Host, Lab, Output, eventually, patience};
+use crate::lab::{Host, Lab, Output, eventually, with_margin};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::path::Path;
@@ -154,7 +154,7 @@ impl Fleet {
     }
 
     /// Stops the agent before cutting the power, which saves the half minute that detecting a silent node takes.
-    pub fn dies_with_a_word(&self, host: &Host) -> Result<()> {
+    pub fn stop_agent_and_cut_power(&self, host: &Host) -> Result<()> {
         host.ok(["systemctl", "stop", "quorate-agent"])?;
         host.power_cut()
     }
@@ -175,7 +175,7 @@ impl Fleet {
 
     pub fn quorate_output(&self, arguments: &[&str], timeout: Duration) -> Result<Output> {
         self.coordinator
-            .run_within(patience(timeout), command(arguments))
+            .run_within(with_margin(timeout), command(arguments))
     }
 
     pub fn json(&self, arguments: &[&str]) -> Result<Value> {
@@ -246,6 +246,29 @@ impl Fleet {
             );
         }
         Ok(output)
+    }
+
+    /// The ID of the newest operation.
+    pub fn newest_operation(&self) -> Result<String> {
+        let operations = self.json(&["operation", "list"])?;
+        let id = operations["operations"][0]["id"].as_str();
+        Ok(id.context("no operation")?.to_owned())
+    }
+
+    /// Waits until the operation succeeds.
+    pub fn wait_operation(&self, id: &str, timeout: Duration) -> Result<()> {
+        let output = self.quorate_output(&["operation", "watch", id], timeout)?;
+        let Output {
+            status,
+            stdout,
+            stderr,
+        } = &output;
+        ensure!(
+            output.success(),
+            "operation {id} ended with {status}:\n{stdout}{stderr}\n{}",
+            self.journals()
+        );
+        Ok(())
     }
 
     /// The last lines of every daemon, for a failure's message.

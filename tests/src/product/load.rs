@@ -7,12 +7,12 @@ mod access;
 mod call;
 mod connection;
 mod counts;
-mod proof;
-mod watching;
+mod handshake;
+mod watch;
 
 pub use access::{Access, Target};
 pub use counts::Counts;
-pub use proof::{certificate, serves_as};
+pub use handshake::{certificate, serves_as};
 
 use crate::lab::Lab;
 use anyhow::{Context, Result, anyhow, ensure};
@@ -121,7 +121,7 @@ impl Load {
                 .map_err(|error| anyhow!("no watch through {target}: {error}"))?;
             let task = self
                 .runtime()?
-                .spawn(watching::hold(Arc::clone(&caller), watch));
+                .spawn(watch::hold(Arc::clone(&caller), watch));
             watches.push(task.abort_handle());
         }
         self.shared.routes().push(Route { caller, watches });
@@ -277,7 +277,7 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
 }
 
 /// Checks that no request failed and no watch ended.
-pub fn unharmed(counts: &Counts, at_least: u64) -> Result<()> {
+pub fn ensure_no_failures(counts: &Counts, at_least: u64) -> Result<()> {
     ensure!(
         counts.failed == 0 && counts.watches_ended == 0,
         "clients saw failures: {counts}"

@@ -1,8 +1,8 @@
 //! The manual procedure from common guides: reissue the serving certificates, replace the address everywhere, and
 //! restart. It runs on all machines at once, as a loop over ssh would.
 
-use super::real::{BACK, Bed};
-use crate::bench::bed::on_each;
+use super::real::{BACK, Testbed};
+use crate::bench::testbed::on_each;
 use crate::lab::{Host, eventually};
 use crate::product::kubernetes;
 use crate::product::load::Target;
@@ -14,8 +14,8 @@ const ETCD_PKI: &str = "/etc/quorate/etcd/pki";
 const KUBERNETES: &str = "/etc/kubernetes";
 const ROLLOUT: Duration = Duration::from_secs(180);
 
-pub fn rotate(bed: &Bed, members: &[Host], from: &Target, to: &Target) -> Result<()> {
-    match bed.kubernetes {
+pub fn rotate(testbed: &Testbed, members: &[Host], from: &Target, to: &Target) -> Result<()> {
+    match testbed.kubernetes {
         true => kubeadm(members, from, to),
         false => on_each(members, |member| etcd(member, to)).map(drop),
     }

@@ -2,9 +2,9 @@
 //! the manual procedure on the same hosts.
 
 use super::plain;
-use super::report::{Moved, Way};
-use super::trail::{Trail, lasted};
-use crate::bench::bed::on_each;
+use super::report::{Method, Rotation};
+use super::timeline::{Timeline, lasted};
+use crate::bench::testbed::on_each;
 use crate::lab::{Host, Lab, eventually};
 use crate::product::load::{Access, Counts, Load, Target, serves_as};
 use crate::product::{Fleet, endpoint, etcd, file, haproxy, kubernetes};
@@ -38,14 +38,14 @@ pub struct Clients {
     pub handshake_every: NonZeroUsize,
 }
 
-pub struct Bed {
+pub struct Testbed {
     pub fleet: Fleet,
     pub access: Access,
     pub kubernetes: bool,
     clients: Clients,
 }
 
-impl Bed {
+impl Testbed {
     fn form(folder: Option<&Path>, clients: Clients) -> Result<Self> {
         let lab = Lab::open()?;
         let names: Vec<&str> = MEMBERS.into_iter().chain(BALANCERS).collect();
@@ -79,7 +79,7 @@ impl Bed {
                 (fleet, access)
             }
         };
-        Ok(Bed {
+        Ok(Testbed {
             fleet,
             access,
             kubernetes: folder.is_some(),
@@ -118,21 +118,21 @@ fn has_started(member: &Host) -> Result<()> {
     })
 }
 
-pub fn measure(folder: Option<&Path>, clients: Clients) -> Result<Vec<Moved>> {
-    let bed = Bed::form(folder, clients)?;
-    let target = |name: &str| anyhow::Ok(Target::ip(bed.fleet.node(name)?, bed.port()));
+pub fn measure(folder: Option<&Path>, clients: Clients) -> Result<Vec<Rotation>> {
+    let testbed = Testbed::form(folder, clients)?;
+    let target = |name: &str| anyhow::Ok(Target::ip(testbed.fleet.node(name)?, testbed.port()));
     let (lb1, lb2) = (target("lb1")?, target("lb2")?);
-    endpoint::wait_in_line(&bed.fleet, CLUSTER, &lb1)?;
-    let by_quorate = by_quorate(&bed, &lb1, &lb2)?;
+    endpoint::wait_converged(&testbed.fleet, CLUSTER, &lb1)?;
+    let by_quorate = by_quorate(&testbed, &lb1, &lb2)?;
     println!("{by_quorate}\n{}", by_quorate.counts);
-    let by_hand = by_hand(&bed, &lb2)?;
+    let by_hand = by_hand(&testbed, &lb2)?;
     println!("{by_hand}");
     Ok(vec![by_quorate, by_hand])
 }
 
-fn by_quorate(bed: &Bed, from: &Target, to: &Target) -> Result<Moved> {
-    let fleet = &bed.fleet;
-    let load = begin_load(bed, from)?;
+fn by_quorate(testbed: &Testbed, from: &Target, to: &Target) -> Result<Rotation> {
+    let fleet = &testbed.fleet;
+    let load = begin_load(testbed, from)?;
     let begun_ms = now_ms()?;
     let operation = endpoint::begin(fleet, CLUSTER, to, endpoint::HELD)?;
     endpoint::reached(fleet, CLUSTER, "switch")?;
@@ -143,14 +143,14 @@ fn by_quorate(bed: &Bed, from: &Target, to: &Target) -> Result<Moved> {
     load.not_through(from)?;
     let asked_ms = now_ms()?;
     endpoint::change(fleet, CLUSTER, &["drop"])?;
-    endpoint::wait_in_line(fleet, CLUSTER, to)?;
-    let trail = trail(fleet, &operation)?;
-    let moved = lasted(begun_ms, trail.entered("soak")?);
-    Ok(Moved {
-        way: Way::Quorate,
-        wall: moved + lasted(asked_ms, trail.finished_ms),
+    endpoint::wait_converged(fleet, CLUSTER, to)?;
+    let timeline = timeline(fleet, &operation)?;
+    let moved = lasted(begun_ms, timeline.entered("soak")?);
+    Ok(Rotation {
+        method: Method::Quorate,
+        wall: moved + lasted(asked_ms, timeline.finished_ms),
         before_clients_move: moved,
-        stages: trail.stages(),
+        stages: timeline.stages(),
         counts: end_load(load)?,
     })
 }
@@ -161,7 +161,7 @@ fn now_ms() -> Result<i64> {
     Ok(i64::try_from(since.as_millis())?)
 }
 
-fn trail(fleet: &Fleet, operation: &str) -> Result<Trail> {
+fn timeline(fleet: &Fleet, operation: &str) -> Result<Timeline> {
     let audit = fleet.json(&["audit", "--limit", "100"])?;
     let entries = audit["entries"].as_array().context("no entries")?;
     let entry = |it: &Value| Some((it["what"].as_str()?.to_owned(), it["unix_ms"].as_i64()?));
@@ -171,33 +171,33 @@ fn trail(fleet: &Fleet, operation: &str) -> Result<Trail> {
     let this = operations.and_then(|all| all.iter().find(|it| it["id"] == operation));
     let this = this.with_context(|| format!("no operation {operation}"))?;
     let time = |key: &str| this[key].as_i64().unwrap_or_default();
-    Trail::read(&entries, time("started_unix_ms"), time("finished_unix_ms"))
+    Timeline::read(&entries, time("started_unix_ms"), time("finished_unix_ms"))
 }
 
-fn by_hand(bed: &Bed, from: &Target) -> Result<Moved> {
-    let members = bed.members()?;
-    stop_product(&bed.fleet)?;
-    let balancer = bed.fleet.lab.host(BY_HAND)?;
-    haproxy::install(&bed.fleet.lab, &balancer)?;
+fn by_hand(testbed: &Testbed, from: &Target) -> Result<Rotation> {
+    let members = testbed.members()?;
+    stop_product(&testbed.fleet)?;
+    let balancer = testbed.fleet.lab.host(BY_HAND)?;
+    haproxy::install(&testbed.fleet.lab, &balancer)?;
     let right = haproxy::Listener {
-        member_port: bed.port(),
-        ..haproxy::Listener::right(bed.port(), &members.iter().collect::<Vec<_>>())
+        member_port: testbed.port(),
+        ..haproxy::Listener::right(testbed.port(), &members.iter().collect::<Vec<_>>())
     };
     haproxy::serve(&balancer, &[right])?;
-    let to = Target::ip(&balancer, bed.port());
-    let load = begin_load(bed, from)?;
+    let to = Target::ip(&balancer, testbed.port());
+    let load = begin_load(testbed, from)?;
     let begun = Instant::now();
-    plain::rotate(bed, &members, from, &to)?;
+    plain::rotate(testbed, &members, from, &to)?;
     on_each(&members, |member| {
         eventually(BACK, &format!("{member} to serve {to}"), || {
-            Ok(bed.serves(member, &to.host)?.then_some(()))
+            Ok(testbed.serves(member, &to.host)?.then_some(()))
         })
     })?;
     let wall = begun.elapsed();
     load.through(&to)?;
     load.not_through(from)?;
-    Ok(Moved {
-        way: Way::Plain,
+    Ok(Rotation {
+        method: Method::Plain,
         wall,
         before_clients_move: wall,
         stages: Vec::new(),
@@ -205,14 +205,14 @@ fn by_hand(bed: &Bed, from: &Target) -> Result<Moved> {
     })
 }
 
-fn begin_load(bed: &Bed, through: &Target) -> Result<Load> {
+fn begin_load(testbed: &Testbed, through: &Target) -> Result<Load> {
     let load = Load::start(
-        &bed.fleet.lab,
-        bed.access.clone(),
+        &testbed.fleet.lab,
+        testbed.access.clone(),
         std::slice::from_ref(through),
     )?;
-    load.handshake_every(bed.clients.handshake_every);
-    load.at_rate(bed.clients.rate);
+    load.handshake_every(testbed.clients.handshake_every);
+    load.at_rate(testbed.clients.rate);
     load.answered(BEFORE, ANSWERED)?;
     Ok(load)
 }

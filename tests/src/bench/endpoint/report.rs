@@ -1,6 +1,7 @@
 //! The results, as tables and as JSON.
 
-use anyhow::{Context, Result};
+use crate::bench::seconds;
+use anyhow::Result;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{RestartKubeProxy, SetNodeEndpoint};
 use serde_json::{Value, json};
@@ -30,24 +31,24 @@ impl fmt::Display for Pace {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Method {
     Quorate,
     Plain,
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Way::Quorate => "quorate",
-            Way::Plain => "plain recipe",
+            Method::Quorate => "quorate",
+            Method::Plain => "plain recipe",
         })
     }
 }
 
 /// One rotation of a real cluster.
 #[derive(Clone, Debug)]
-pub struct Moved {
-    pub way: Way,
+pub struct Rotation {
+    pub method: Method,
     /// Excludes the soak.
     pub wall: Duration,
     /// The time until clients may use the new address.
@@ -57,13 +58,13 @@ pub struct Moved {
     pub counts: Counts,
 }
 
-impl fmt::Display for Moved {
+impl fmt::Display for Rotation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (wall, before) = (self.wall, self.before_clients_move);
         write!(
             f,
             "{:<14}{:>8.1} s{:>12.1} s{:>10}{:>9}{:>9}{:>15}",
-            self.way,
+            self.method,
             wall.as_secs_f64(),
             before.as_secs_f64(),
             self.counts.sent,
@@ -117,7 +118,7 @@ pub struct Report {
     order_ms: u64,
     /// Of the real cluster.
     pub distribution: &'static str,
-    pub moved: Vec<Moved>,
+    pub moved: Vec<Rotation>,
     pub simulated: Vec<Simulated>,
 }
 
@@ -183,11 +184,7 @@ impl Report {
     }
 
     pub fn write(&self, path: &Path) -> Result<()> {
-        if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder)?;
-        }
-        let text = serde_json::to_string_pretty(&self.document())? + "\n";
-        std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+        crate::bench::write_json(path, &self.document())
     }
 
     fn real_table(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -260,9 +257,9 @@ fn stages(all: &[(&str, Duration)]) -> Value {
         .collect()
 }
 
-fn moved(it: &Moved) -> Value {
+fn moved(it: &Rotation) -> Value {
     json!({
-        "way": it.way.to_string(),
+        "way": it.method.to_string(),
         "wall_s": seconds(it.wall),
         "until_usable_s": seconds(it.before_clients_move),
         "stages_s": stages(&it.stages),
@@ -277,10 +274,6 @@ fn moved(it: &Moved) -> Value {
 
 fn real_ms(action: &Action) -> u64 {
     u64::try_from(Durations::Real.of(action).as_millis()).unwrap_or(u64::MAX)
-}
-
-fn seconds(duration: Duration) -> f64 {
-    (duration.as_secs_f64() * 1000.0).round() / 1000.0
 }
 
 impl fmt::Display for Report {

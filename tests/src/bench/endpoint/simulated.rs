@@ -2,7 +2,7 @@
 //! orders that take as long as real ones.
 
 use super::report::{Pace, Simulated};
-use super::trail::Trail;
+use super::timeline::Timeline;
 use crate::loadgen::cluster::{self};
 use crate::loadgen::fleet::Node;
 use crate::loadgen::operator::Operator;
@@ -107,5 +107,5 @@ async fn stages(operator: Operator) -> Result<Vec<(&'static str, Duration)>> {
         .map(|it| (it.what, it.unix_ms))
         .collect();
     let (from, to) = (operation.started_unix_ms, operation.finished_unix_ms);
-    Ok(Trail::read(&entries, from, to)?.stages())
+    Ok(Timeline::read(&entries, from, to)?.stages())
 }

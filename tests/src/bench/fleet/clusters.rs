@@ -1,8 +1,8 @@
 //! Many small clusters on one coordinator: their idle cost and the coordinator's latency.
 
 use super::heartbeats::busy;
-use super::orders::{Asker, ORDERS};
-use super::report::{Report, Who};
+use super::orders::{ORDERS, Signer};
+use super::report::{Report, Subject};
 use super::{MIB, SETTLED, figures};
 use crate::loadgen::cluster::{self, CONTROL_PLANES};
 use crate::loadgen::fleet::Node;
@@ -69,24 +69,24 @@ pub fn measure(report: &mut Report, agents: usize) -> Result<()> {
     let worlds = clusters.iter();
     let worlds = worlds.map(|it| (Arc::clone(&it.world), it.nodes.as_slice()));
     fleet.add_to(&worlds.collect::<Vec<_>>())?;
-    let (agents, who) = (clusters.len() * NODES, Who::Quorate);
+    let (agents, subject) = (clusters.len() * NODES, Subject::Quorate);
     let clusters = form(&fleet, clusters)?;
     ensure!(!clusters.is_empty(), "no cluster was formed in time");
-    report.one(&figures::CLUSTERS, agents, who, clusters.len() as f64)?;
+    report.one(&figures::CLUSTERS, agents, subject, clusters.len() as f64)?;
     sleep(SETTLED);
     let rest = busy(&fleet)? * 100.0;
-    report.one(&figures::CLUSTERS_REST, agents, who, rest)?;
+    report.one(&figures::CLUSTERS_REST, agents, subject, rest)?;
     let resident = fleet.coordinator.usage()?.resident as f64 / MIB;
     let memory = resident * 1000.0 / agents as f64;
-    report.one(&figures::CLUSTERS_MEMORY, agents, who, memory)?;
-    let asker = Asker::new(&fleet)?;
-    let askers = clusters.iter().map(|it| asker.of(&it.name, &it.world));
-    let took = fleet.block_on(ask(askers.collect()))??;
-    report.times(&figures::CLUSTERS_ORDER, agents, who, took)?;
+    report.one(&figures::CLUSTERS_MEMORY, agents, subject, memory)?;
+    let signer = Signer::new(&fleet)?;
+    let signers = clusters.iter().map(|it| signer.of(&it.name, &it.world));
+    let took = fleet.block_on(ask(signers.collect()))??;
+    report.times(&figures::CLUSTERS_ORDER, agents, subject, took)?;
     let names = clusters.into_iter().map(|it| it.name).collect();
     let (one, all) = fleet.block_on(status_latencies(fleet.operator.clone(), names))??;
-    report.times(&figures::CLUSTERS_ONE, agents, who, one)?;
-    report.times(&figures::CLUSTERS_ALL, agents, who, all)
+    report.times(&figures::CLUSTERS_ONE, agents, subject, one)?;
+    report.times(&figures::CLUSTERS_ALL, agents, subject, all)
 }
 
 /// Returns the clusters that were formed. The agents of the others stay connected.
@@ -111,10 +111,10 @@ fn form(fleet: &Fleet, clusters: Vec<Cluster>) -> Result<Vec<Cluster>> {
     })?
 }
 
-async fn ask(askers: Vec<Asker>) -> Result<Vec<Duration>> {
+async fn ask(signers: Vec<Signer>) -> Result<Vec<Duration>> {
     let mut took = Vec::with_capacity(ORDERS);
-    for asker in askers.iter().cycle().take(ORDERS) {
-        took.push(asker.ask().await?);
+    for signer in signers.iter().cycle().take(ORDERS) {
+        took.push(signer.sign().await?);
     }
     Ok(took)
 }

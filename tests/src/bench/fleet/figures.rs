@@ -7,12 +7,12 @@ pub struct Figure {
     pub key: &'static str,
     pub what: &'static str,
     pub unit: &'static str,
-    pub aims: &'static [Aim],
+    pub targets: &'static [Target],
 }
 
 /// A target. For latencies it applies to the 99th percentile.
 #[derive(Clone, Copy, Debug)]
-pub enum Aim {
+pub enum Target {
     AtMost(f64),
     AtLeast(f64),
     OfEtcd(f64),
@@ -20,17 +20,17 @@ pub enum Aim {
 }
 
 macro_rules! figures {
-    ($($name:ident: $key:literal, $what:literal, $unit:literal, [$($aim:expr),*];)*) => {
+    ($($name:ident: $key:literal, $what:literal, $unit:literal, [$($target:expr),*];)*) => {
         $(pub const $name: Figure = Figure {
             key: $key,
             what: $what,
             unit: $unit,
-            aims: &[$($aim),*],
+            targets: &[$($target),*],
         };)*
     };
 }
 
-use Aim::{AtLeast, AtMost, OfEtcd, OfNats};
+use Target::{AtLeast, AtMost, OfEtcd, OfNats};
 
 figures! {
     RAW_SYNCS: "raw_syncs", "appends with fdatasync", "/s", [];

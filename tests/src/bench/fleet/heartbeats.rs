@@ -1,7 +1,7 @@
 //! A thousand heartbeats per second from otherwise idle sessions: their CPU cost and their effect on order latency.
 
-use super::report::{Report, Who};
-use super::size::Scene;
+use super::report::{Report, Subject};
+use super::size::Setup;
 use super::{SETTLED, figures, orders};
 use crate::loadgen::Fleet;
 use crate::loadgen::fleet::Node;
@@ -32,22 +32,22 @@ const TIME: Duration = Duration::from_secs(HEARTBEAT_SECONDS as u64);
 const QUEUE: usize = 4;
 
 /// Measures before, during and after the heartbeats. The baseline is subtracted, and it drifts with the machine's load.
-pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
-    let before = busy(&scene.fleet)?;
-    let identities = enrol(&scene.fleet, "heart", SESSIONS)?;
-    let mut sessions = scene.fleet.block_on(begin(identities))??;
-    let beating = busy(&scene.fleet)?;
-    orders::one_by_one(report, scene, &figures::ORDER_LOADED)?;
+pub fn measure(report: &mut Report, setup: &Setup) -> Result<()> {
+    let before = busy(&setup.fleet)?;
+    let identities = enrol(&setup.fleet, "heart", SESSIONS)?;
+    let mut sessions = setup.fleet.block_on(begin(identities))??;
+    let beating = busy(&setup.fleet)?;
+    orders::one_by_one(report, setup, &figures::ORDER_LOADED)?;
     let ended = sessions.try_join_next();
     ensure!(ended.is_none(), "a session has ended: {ended:?}");
     // Dropping the set ends the sessions.
     drop(sessions);
     sleep(SETTLED);
-    let rest = before.midpoint(busy(&scene.fleet)?);
-    let agents = scene.agents();
-    report.one(&figures::REST, agents, Who::Quorate, rest * 100.0)?;
+    let rest = before.midpoint(busy(&setup.fleet)?);
+    let agents = setup.agents();
+    report.one(&figures::REST, agents, Subject::Quorate, rest * 100.0)?;
     let share = (beating - rest) * 100.0;
-    report.one(&figures::HEARTBEATS, agents, Who::Quorate, share)
+    report.one(&figures::HEARTBEATS, agents, Subject::Quorate, share)
 }
 
 /// Measures the fraction of a core that the coordinator uses over the next `TIME`.
@@ -61,13 +61,13 @@ pub fn busy(fleet: &Fleet) -> Result<f64> {
 async fn begin(identities: Vec<AgentIdentity>) -> Result<JoinSet<Result<()>>> {
     let mut sessions = JoinSet::new();
     for identity in identities {
-        let mut heart = Heart::open(&identity).await?;
+        let mut session = HeartbeatSession::open(&identity).await?;
         sessions.spawn(async move {
             let mut beat = interval(EVERY);
             beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 beat.tick().await;
-                heart.beat().await?;
+                session.beat().await?;
             }
         });
     }
@@ -84,13 +84,13 @@ pub fn enrol(fleet: &Fleet, name: &str, count: usize) -> Result<Vec<AgentIdentit
 }
 
 /// A session that sends only heartbeats, each of which is echoed.
-pub struct Heart {
+pub struct HeartbeatSession {
     sender: mpsc::Sender<AgentMessage>,
     incoming: Streaming<CoordinatorMessage>,
     sequence: u64,
 }
 
-impl Heart {
+impl HeartbeatSession {
     pub async fn open(identity: &AgentIdentity) -> Result<Self> {
         let endpoint = identity.endpoints.first().context("no endpoint")?;
         let dialer = Dialer::new(Arc::new(Hot::new(identity.material.clone())));
@@ -108,7 +108,7 @@ impl Heart {
         let incoming = client.session(ReceiverStream::new(outgoing)).await?;
         let mut incoming = incoming.into_inner();
         incoming.message().await?.context("no welcome")?;
-        Ok(Heart {
+        Ok(HeartbeatSession {
             sender,
             incoming,
             sequence: 0,

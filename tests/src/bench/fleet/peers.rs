@@ -12,7 +12,7 @@ mod pki;
 pub use etcd::Etcd;
 pub use nats::Nats;
 
-use super::report::{Report, Who};
+use super::report::{Report, Subject};
 use super::size::each;
 use super::{MIB, figures};
 use crate::loadgen::fleet::{crowd, on_disk};
@@ -41,7 +41,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// A kind of server.
 pub trait Peer: Send + Sync + Sized + 'static {
-    const WHO: Who;
+    const SUBJECT: Subject;
     /// What a client holds open.
     type Stream: Send;
     /// The connection that publishes updates.
@@ -56,23 +56,23 @@ pub trait Peer: Send + Sync + Sized + 'static {
     /// Waits for the next update.
     fn next(stream: &mut Self::Stream) -> impl Future<Output = Result<()>> + Send;
     fn writer(&self) -> impl Future<Output = Result<Self::Writer>> + Send;
-    fn tell_one(
+    fn publish_one(
         writer: &mut Self::Writer,
         number: usize,
     ) -> impl Future<Output = Result<()>> + Send;
     /// Sends a separate update to each client, as fast as the server accepts them.
-    fn tell_each(
+    fn publish_each(
         writer: &mut Self::Writer,
         clients: usize,
     ) -> impl Future<Output = Result<()>> + Send;
-    fn tell_all(writer: &mut Self::Writer) -> impl Future<Output = Result<()>> + Send;
+    fn publish_all(writer: &mut Self::Writer) -> impl Future<Output = Result<()>> + Send;
 }
 
 pub fn measure<P: Peer>(report: &mut Report, clients: usize) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    report.version(P::WHO, P::version()?);
+    report.version(P::SUBJECT, P::version()?);
     let theirs = crowd()?;
     let measured = runtime.block_on(async {
         let mut server = Server::<P>::start().await?;
@@ -95,7 +95,7 @@ async fn memory<P: Peer>(report: &mut Report, server: &Server<P>, clients: usize
     sleep(super::SETTLED).await;
     let resident = server.usage()?.resident as f64 / MIB;
     let memory = resident * 1000.0 / clients as f64;
-    report.one(&figures::MEMORY, clients, P::WHO, memory)
+    report.one(&figures::MEMORY, clients, P::SUBJECT, memory)
 }
 
 async fn one_by_one<P: Peer>(
@@ -107,11 +107,11 @@ async fn one_by_one<P: Peer>(
     let mut took = Vec::new();
     for turn in 0..ONE_BY_ONE {
         let begun = Instant::now();
-        P::tell_one(writer, turn % clients).await?;
+        P::publish_one(writer, turn % clients).await?;
         let arrived = crowd.updates(1).await?;
         took.extend(arrived.iter().map(|at| at.saturating_duration_since(begun)));
     }
-    report.times(&figures::ORDER, clients, P::WHO, took)
+    report.times(&figures::ORDER, clients, P::SUBJECT, took)
 }
 
 async fn to_all<P: Peer>(
@@ -123,13 +123,13 @@ async fn to_all<P: Peer>(
     let mut quickest = Duration::MAX;
     for _ in 0..BROADCASTS {
         let begun = Instant::now();
-        P::tell_all(writer).await?;
+        P::publish_all(writer).await?;
         let arrived = crowd.updates(clients).await?;
         let last = arrived.into_iter().max().context("no clients")?;
         quickest = quickest.min(last.saturating_duration_since(begun));
     }
     let seconds = quickest.as_secs_f64();
-    report.one(&figures::FAN_OUT, clients, P::WHO, seconds)
+    report.one(&figures::FAN_OUT, clients, P::SUBJECT, seconds)
 }
 
 async fn to_each<P: Peer>(
@@ -139,11 +139,11 @@ async fn to_each<P: Peer>(
     clients: usize,
 ) -> Result<()> {
     let begun = Instant::now();
-    P::tell_each(writer, clients).await?;
+    P::publish_each(writer, clients).await?;
     let arrived = crowd.updates(clients).await?;
     let last = arrived.into_iter().max().context("no clients")?;
     let seconds = last.saturating_duration_since(begun).as_secs_f64();
-    report.one(&figures::BROADCAST, clients, P::WHO, seconds)
+    report.one(&figures::BROADCAST, clients, P::SUBJECT, seconds)
 }
 
 async fn storm<P: Peer>(
@@ -156,9 +156,9 @@ async fn storm<P: Peer>(
     server.crash()?;
     all_connected(presence, before, clients).await?;
     let wall = begun.elapsed().as_secs_f64();
-    report.one(&figures::STORM, clients, P::WHO, wall)?;
+    report.one(&figures::STORM, clients, P::SUBJECT, wall)?;
     let cpu = each(server.usage()?.cpu, clients);
-    report.one(&figures::STORM_CPU, clients, P::WHO, cpu)
+    report.one(&figures::STORM_CPU, clients, P::SUBJECT, cpu)
 }
 
 async fn all_connected(presence: &Presence, before: usize, clients: usize) -> Result<()> {
@@ -189,7 +189,7 @@ impl<P: Peer> Server<P> {
             ensure!(
                 begun.elapsed() < ANSWERS,
                 "{} never answered: {error:#}",
-                P::WHO
+                P::SUBJECT
             );
             sleep(POLL).await;
         }

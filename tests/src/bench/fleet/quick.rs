@@ -3,7 +3,7 @@
 //! When a ratio changes for a good reason, replace that file with the output of `tests/run bench fleet --quick`. The
 //! values are from an unoptimized build, as the tests use.
 
-use super::orders::Asker;
+use super::orders::Signer;
 use crate::loadgen::cluster::{self, CONTROL_PLANES};
 use crate::loadgen::fleet::Node;
 use crate::loadgen::{Durations, Fleet};
@@ -49,12 +49,9 @@ pub struct Ratio {
 pub fn run(out: Option<PathBuf>) -> Result<()> {
     let ratios = measure()?;
     let out = out.unwrap_or_else(|| crate::bench::default_out("fleet-quick.json"));
-    if let Some(folder) = out.parent() {
-        std::fs::create_dir_all(folder)?;
-    }
-    std::fs::write(&out, document(&ratios)? + "\n")?;
+    crate::bench::write_json(&out, &document(&ratios))?;
     println!("as JSON: {}", out.display());
-    judge(&ratios)
+    evaluate(&ratios)
 }
 
 /// Measures and prints the ratios.
@@ -111,7 +108,7 @@ pub fn measure() -> Result<Vec<Ratio>> {
     Ok(ratios)
 }
 
-pub fn judge(ratios: &[Ratio]) -> Result<()> {
+pub fn evaluate(ratios: &[Ratio]) -> Result<()> {
     let over: Vec<String> = ratios
         .iter()
         .filter(|it| it.now > it.most())
@@ -126,7 +123,7 @@ pub fn judge(ratios: &[Ratio]) -> Result<()> {
 }
 
 /// The ratios in the format of `recorded.json`.
-fn document(ratios: &[Ratio]) -> Result<String> {
+fn document(ratios: &[Ratio]) -> BTreeMap<&'static str, Recorded> {
     let ratios = ratios.iter().map(|it| {
         let value = (it.now * 100.0).round() / 100.0;
         (
@@ -137,8 +134,7 @@ fn document(ratios: &[Ratio]) -> Result<String> {
             },
         )
     });
-    let ratios: BTreeMap<&str, Recorded> = ratios.collect();
-    Ok(serde_json::to_string_pretty(&ratios)?)
+    ratios.collect()
 }
 
 impl Ratio {
@@ -158,9 +154,9 @@ impl fmt::Display for Ratio {
 }
 
 fn ask(fleet: &Fleet) -> Result<()> {
-    let asker = Asker::new(fleet)?;
+    let signer = Signer::new(fleet)?;
     fleet
-        .block_on(async move { asker.ask_often(ORDERS).await })?
+        .block_on(async move { signer.sign_repeatedly(ORDERS).await })?
         .map(drop)
 }
 
@@ -251,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_small_fleet_costs_what_was_recorded() {
-        judge(&measure().unwrap()).unwrap();
+        evaluate(&measure().unwrap()).unwrap();
     }
 
     #[test]
@@ -264,8 +260,8 @@ mod tests {
                 room: 1.5,
             },
         };
-        assert!(judge(&[ratio(2.9)]).is_ok());
-        let refused = judge(&[ratio(1.0), ratio(3.1)]).unwrap_err().to_string();
+        assert!(evaluate(&[ratio(2.9)]).is_ok());
+        let refused = evaluate(&[ratio(1.0), ratio(3.1)]).unwrap_err().to_string();
         assert!(refused.contains("CPU of a call: 3.10"), "{refused}");
         assert!(!refused.contains("1.00"), "{refused}");
     }

@@ -1,30 +1,30 @@
 //! The results, as a table and as JSON.
 
-use super::figures::{Aim, Figure};
+use super::figures::{Figure, Target};
 use super::samples::Latency;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
+pub enum Subject {
     Quorate,
     Etcd,
     Nats,
 }
 
-impl Who {
-    const ALL: [Who; 3] = [Who::Quorate, Who::Etcd, Who::Nats];
+impl Subject {
+    const ALL: [Subject; 3] = [Subject::Quorate, Subject::Etcd, Subject::Nats];
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Who::Quorate => "quorate",
-            Who::Etcd => "etcd",
-            Who::Nats => "nats",
+            Subject::Quorate => "quorate",
+            Subject::Etcd => "etcd",
+            Subject::Nats => "nats",
         })
     }
 }
@@ -73,12 +73,12 @@ struct Line {
     figure: &'static Figure,
     /// The number of agents that were connected, or that joined.
     agents: usize,
-    measured: BTreeMap<Who, Measured>,
+    measured: BTreeMap<Subject, Measured>,
 }
 
 pub struct Report {
     out: PathBuf,
-    versions: BTreeMap<Who, String>,
+    versions: BTreeMap<Subject, String>,
     lines: Vec<Line>,
 }
 
@@ -91,8 +91,8 @@ impl Report {
         }
     }
 
-    pub fn version(&mut self, who: Who, version: String) {
-        self.versions.insert(who, version);
+    pub fn version(&mut self, subject: Subject, version: String) {
+        self.versions.insert(subject, version);
     }
 
     /// Prints and writes the figure immediately, so that a later error does not lose it.
@@ -100,12 +100,12 @@ impl Report {
         &mut self,
         figure: &'static Figure,
         agents: usize,
-        who: Who,
+        subject: Subject,
         measured: Measured,
     ) -> Result<()> {
         let (what, unit) = (figure.what, figure.unit);
-        println!("{who} with {agents} agents: {what}: {measured} {unit}");
-        self.line(figure, agents).measured.insert(who, measured);
+        println!("{subject} with {agents} agents: {what}: {measured} {unit}");
+        self.line(figure, agents).measured.insert(subject, measured);
         self.write()
     }
 
@@ -126,11 +126,11 @@ impl Report {
     }
 
     /// Targets apply only to the largest fleet.
-    fn aims(&self, line: &Line) -> &'static [Aim] {
+    fn targets(&self, line: &Line) -> &'static [Target] {
         let larger = |it: &Line| it.figure.key == line.figure.key && it.agents > line.agents;
         match self.lines.iter().any(larger) {
             true => &[],
-            false => line.figure.aims,
+            false => line.figure.targets,
         }
     }
 
@@ -138,10 +138,10 @@ impl Report {
         &mut self,
         figure: &'static Figure,
         agents: usize,
-        who: Who,
+        subject: Subject,
         value: f64,
     ) -> Result<()> {
-        self.add(figure, agents, who, Measured::One(value))
+        self.add(figure, agents, subject, Measured::One(value))
     }
 
     /// Adds nothing if there are no samples.
@@ -149,98 +149,95 @@ impl Report {
         &mut self,
         figure: &'static Figure,
         agents: usize,
-        who: Who,
+        subject: Subject,
         samples: Vec<std::time::Duration>,
     ) -> Result<()> {
         match Latency::of(samples) {
-            Some(latency) => self.add(figure, agents, who, Measured::Times(latency)),
+            Some(latency) => self.add(figure, agents, subject, Measured::Times(latency)),
             None => Ok(()),
         }
     }
 
     fn write(&self) -> Result<()> {
-        if let Some(folder) = self.out.parent() {
-            std::fs::create_dir_all(folder)?;
-        }
-        let text = serde_json::to_string_pretty(&self.document())? + "\n";
-        let written = std::fs::write(&self.out, text);
-        written.with_context(|| format!("cannot write {}", self.out.display()))
+        crate::bench::write_json(&self.out, &self.document())
     }
 
     fn document(&self) -> Value {
         let versions = self.versions.iter();
-        let versions: BTreeMap<String, &String> =
-            versions.map(|(who, it)| (who.to_string(), it)).collect();
+        let versions: BTreeMap<String, &String> = versions
+            .map(|(subject, it)| (subject.to_string(), it))
+            .collect();
         json!({
             "benchmark": "a fleet of agents",
             "cores": std::thread::available_parallelism().map_or(0, usize::from),
             "versions": versions,
-            "figures": self.lines.iter().map(|line| line.document(self.aims(line))).collect::<Vec<_>>(),
+            "figures": self.lines.iter().map(|line| line.document(self.targets(line))).collect::<Vec<_>>(),
         })
     }
 }
 
 impl Line {
-    fn of(&self, who: Who) -> Option<Measured> {
-        self.measured.get(&who).copied()
+    fn of(&self, subject: Subject) -> Option<Measured> {
+        self.measured.get(&subject).copied()
     }
 
     /// quorate's value divided by the peer's.
-    fn ratio(&self, who: Who) -> Option<f64> {
-        Some(self.of(Who::Quorate)?.decisive() / self.of(who)?.decisive())
+    fn ratio(&self, subject: Subject) -> Option<f64> {
+        Some(self.of(Subject::Quorate)?.decisive() / self.of(subject)?.decisive())
     }
 
     /// None if the target needs a peer that was not measured.
-    fn met(&self, aim: Aim) -> Option<bool> {
-        let ours = self.of(Who::Quorate)?.decisive();
-        match aim {
-            Aim::AtMost(most) => Some(ours <= most),
-            Aim::AtLeast(least) => Some(ours >= least),
-            Aim::OfEtcd(most) => Some(self.ratio(Who::Etcd)? <= most),
-            Aim::OfNats(most) => Some(self.ratio(Who::Nats)? <= most),
+    fn met(&self, target: Target) -> Option<bool> {
+        let ours = self.of(Subject::Quorate)?.decisive();
+        match target {
+            Target::AtMost(most) => Some(ours <= most),
+            Target::AtLeast(least) => Some(ours >= least),
+            Target::OfEtcd(most) => Some(self.ratio(Subject::Etcd)? <= most),
+            Target::OfNats(most) => Some(self.ratio(Subject::Nats)? <= most),
         }
     }
 
-    fn judged(&self, aims: &[Aim]) -> String {
-        let aims = aims.iter().map(|aim| {
-            let met = match self.met(*aim) {
+    fn judged(&self, targets: &[Target]) -> String {
+        let targets = targets.iter().map(|target| {
+            let met = match self.met(*target) {
                 Some(true) => "",
                 Some(false) => " MISSED",
                 None => " ?",
             };
-            format!("{aim}{met}")
+            format!("{target}{met}")
         });
-        aims.collect::<Vec<_>>().join(", ")
+        targets.collect::<Vec<_>>().join(", ")
     }
 
-    fn document(&self, aims: &[Aim]) -> Value {
+    fn document(&self, targets: &[Target]) -> Value {
         let measured: BTreeMap<String, Value> = self
             .measured
             .iter()
-            .map(|(who, it)| (who.to_string(), it.document()))
+            .map(|(subject, it)| (subject.to_string(), it.document()))
             .collect();
-        let aims = aims.iter();
-        let aims = aims.map(|aim| json!({"aim": aim.to_string(), "met": self.met(*aim)}));
+        let targets = targets.iter();
+        let targets =
+            targets.map(|target| json!({"aim": target.to_string(), "met": self.met(*target)}));
         json!({
             "figure": self.figure.key,
             "what": self.figure.what,
             "unit": self.figure.unit,
             "agents": self.agents,
             "measured": measured,
-            "ratio_to_etcd": self.ratio(Who::Etcd).map(rounded),
-            "ratio_to_nats": self.ratio(Who::Nats).map(rounded),
-            "aims": aims.collect::<Vec<_>>(),
+            "ratio_to_etcd": self.ratio(Subject::Etcd).map(rounded),
+            "ratio_to_nats": self.ratio(Subject::Nats).map(rounded),
+            "aims": targets.collect::<Vec<_>>(),
         })
     }
 }
 
-impl fmt::Display for Aim {
+impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Aim::AtMost(most) => write!(f, "<= {most}"),
-            Aim::AtLeast(least) => write!(f, ">= {least}"),
-            Aim::OfEtcd(most) => write!(f, "<= {most} of etcd"),
-            Aim::OfNats(most) => write!(f, "<= {most} of nats"),
+            Target::AtMost(most) => write!(f, "<= {most}"),
+            Target::AtLeast(least) => write!(f, ">= {least}"),
+            Target::OfEtcd(most) => write!(f, "<= {most} of etcd"),
+            Target::OfNats(most) => write!(f, "<= {most} of nats"),
         }
     }
 }
@@ -252,22 +249,22 @@ impl fmt::Display for Report {
             "Times are p50 / p99 / max. Ratios are quorate's value over the peer's, using p99 for times. NATS updates are not durable.\n"
         )?;
         write!(f, "{:<58}{:>7}", "", "agents")?;
-        for who in Who::ALL {
-            write!(f, "{who:>22}")?;
+        for subject in Subject::ALL {
+            write!(f, "{subject:>22}")?;
         }
         writeln!(f, "{:>9}{:>9}  aim", "to etcd", "to nats")?;
         for line in &self.lines {
             let what = format!("{}, {}", line.figure.what, line.figure.unit);
             write!(f, "{what:<58}{:>7}", line.agents)?;
-            for who in Who::ALL {
-                let measured = line.of(who).map_or("-".to_owned(), |it| it.to_string());
+            for subject in Subject::ALL {
+                let measured = line.of(subject).map_or("-".to_owned(), |it| it.to_string());
                 write!(f, "{measured:>22}")?;
             }
-            for who in [Who::Etcd, Who::Nats] {
-                let ratio = line.ratio(who).map_or("-".to_owned(), short);
+            for subject in [Subject::Etcd, Subject::Nats] {
+                let ratio = line.ratio(subject).map_or("-".to_owned(), short);
                 write!(f, "{ratio:>9}")?;
             }
-            writeln!(f, "  {}", line.judged(self.aims(line)))?;
+            writeln!(f, "  {}", line.judged(self.targets(line)))?;
         }
         Ok(())
     }
@@ -299,8 +296,8 @@ mod tests {
     fn aims_and_ratios() {
         let folder = tempfile::tempdir().unwrap();
         let mut report = Report::new(folder.path().join("fleet.json"));
-        for (who, value) in [(Who::Quorate, 30.0), (Who::Etcd, 100.0)] {
-            report.one(&figures::MEMORY, 10, who, value).unwrap();
+        for (subject, value) in [(Subject::Quorate, 30.0), (Subject::Etcd, 100.0)] {
+            report.one(&figures::MEMORY, 10, subject, value).unwrap();
         }
         let text = std::fs::read_to_string(folder.path().join("fleet.json")).unwrap();
         let document: Value = serde_json::from_str(&text).unwrap();
@@ -309,7 +306,9 @@ mod tests {
         assert_eq!(line["measured"]["etcd"], 100.0);
         let met: Vec<&Value> = (0..3).map(|at| &line["aims"][at]["met"]).collect();
         assert_eq!(met, [&json!(true), &json!(true), &Value::Null]);
-        report.one(&figures::MEMORY, 10, Who::Nats, 31.0).unwrap();
+        report
+            .one(&figures::MEMORY, 10, Subject::Nats, 31.0)
+            .unwrap();
         let shown = report.to_string();
         assert!(shown.contains("<= 0.85 of nats MISSED"), "{shown}");
         assert!(!shown.contains('?'), "{shown}");
@@ -321,9 +320,13 @@ mod tests {
         let mut report = Report::new(folder.path().join("fleet.json"));
         for (agents, memory) in [(100, 10.0), (10, 900.0)] {
             let figure = &figures::MEMORY;
-            report.one(figure, agents, Who::Quorate, memory).unwrap();
+            report
+                .one(figure, agents, Subject::Quorate, memory)
+                .unwrap();
         }
-        report.one(&figures::ORDER, 10, Who::Quorate, 1.0).unwrap();
+        report
+            .one(&figures::ORDER, 10, Subject::Quorate, 1.0)
+            .unwrap();
         let agents: Vec<usize> = report.lines.iter().map(|line| line.agents).collect();
         assert_eq!(agents, [10, 100, 10]);
         let shown = report.to_string();
@@ -337,7 +340,7 @@ mod tests {
         let mut samples = vec![std::time::Duration::from_millis(1); 200];
         samples[0] *= 50;
         report
-            .times(&figures::ORDER, 10, Who::Quorate, samples)
+            .times(&figures::ORDER, 10, Subject::Quorate, samples)
             .unwrap();
         let shown = report.to_string();
         assert!(shown.contains("1.00 / 1.00 / 50.0"), "{shown}");

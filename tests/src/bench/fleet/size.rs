@@ -1,6 +1,6 @@
 //! Fleets of several sizes: the cost of their sessions, and of joining them into a cluster.
 
-use super::report::{Report, Who};
+use super::report::{Report, Subject};
 use super::{MIB, SETTLED, figures};
 use crate::loadgen::cluster::{self, CONTROL_PLANES};
 use crate::loadgen::fleet::Node;
@@ -13,27 +13,27 @@ use std::time::{Duration, Instant};
 const JOINED: Duration = Duration::from_secs(180);
 
 /// A connected fleet whose control planes form a cluster. Its workers have not joined yet.
-pub struct Scene {
+pub struct Setup {
     pub fleet: Fleet,
     pub nodes: Vec<Node>,
 }
 
-impl Scene {
+impl Setup {
     pub fn new(report: &mut Report, agents: usize) -> Result<Self> {
         let mut fleet = Fleet::start(Durations::AT_ONCE)?;
         let nodes = cluster::nodes(agents - CONTROL_PLANES);
         let enrolment = fleet.add(&nodes)?;
         let rate = agents as f64 / enrolment.wall.as_secs_f64();
-        report.one(&figures::ENROLMENTS, agents, Who::Quorate, rate)?;
+        report.one(&figures::ENROLMENTS, agents, Subject::Quorate, rate)?;
         let cpu = each(enrolment.cpu, agents);
-        report.one(&figures::ENROLMENT_CPU, agents, Who::Quorate, cpu)?;
+        report.one(&figures::ENROLMENT_CPU, agents, Subject::Quorate, cpu)?;
         sleep(SETTLED);
         let resident = fleet.coordinator.usage()?.resident as f64 / MIB;
         let memory = resident * 1000.0 / agents as f64;
-        report.one(&figures::MEMORY, agents, Who::Quorate, memory)?;
-        let scene = Scene { fleet, nodes };
-        scene.apply(CONTROL_PLANES)?;
-        Ok(scene)
+        report.one(&figures::MEMORY, agents, Subject::Quorate, memory)?;
+        let setup = Setup { fleet, nodes };
+        setup.apply(CONTROL_PLANES)?;
+        Ok(setup)
     }
 
     pub fn agents(&self) -> usize {
@@ -54,21 +54,26 @@ pub fn growth(report: &mut Report, agents: usize) -> Result<()> {
     let few = join(report, agents / 100)?;
     join(report, agents / 10)?;
     let many = join(report, agents / 2)?;
-    report.one(&figures::JOIN_GROWTH, agents / 2, Who::Quorate, many / few)
+    report.one(
+        &figures::JOIN_GROWTH,
+        agents / 2,
+        Subject::Quorate,
+        many / few,
+    )
 }
 
 /// Joins all workers at once, and returns the CPU milliseconds per worker.
 fn join(report: &mut Report, agents: usize) -> Result<f64> {
-    let scene = Scene::new(report, agents)?;
-    let coordinator = &scene.fleet.coordinator;
+    let setup = Setup::new(report, agents)?;
+    let coordinator = &setup.fleet.coordinator;
     let (begun, before) = (Instant::now(), coordinator.usage()?.cpu);
-    scene.apply(agents)?;
+    setup.apply(agents)?;
     let wall = begun.elapsed().as_secs_f64();
     let cpu = coordinator.usage()?.cpu.saturating_sub(before);
-    report.one(&figures::JOIN_WALL, agents, Who::Quorate, wall)?;
+    report.one(&figures::JOIN_WALL, agents, Subject::Quorate, wall)?;
     let cpu = each(cpu, agents - CONTROL_PLANES);
-    report.one(&figures::JOIN_CPU, agents, Who::Quorate, cpu)?;
-    time_queries(report, &scene.fleet, agents)?;
+    report.one(&figures::JOIN_CPU, agents, Subject::Quorate, cpu)?;
+    time_queries(report, &setup.fleet, agents)?;
     Ok(cpu)
 }
 
@@ -79,7 +84,7 @@ fn time_queries(report: &mut Report, fleet: &Fleet, agents: usize) -> Result<()>
     report.one(
         &figures::LARGE_STATUS,
         agents,
-        Who::Quorate,
+        Subject::Quorate,
         each(begun.elapsed(), 1),
     )?;
     let (operator, begun) = (fleet.operator.clone(), Instant::now());
@@ -88,7 +93,7 @@ fn time_queries(report: &mut Report, fleet: &Fleet, agents: usize) -> Result<()>
     report.one(
         &figures::LARGE_CHECK,
         agents,
-        Who::Quorate,
+        Subject::Quorate,
         each(begun.elapsed(), 1),
     )
 }

@@ -1,10 +1,10 @@
 //! Clients that start a TLS handshake and stall: how soon the coordinator closes them, and the order latency meanwhile.
 
 use super::figures;
-use super::orders::{Asker, ORDERS};
-use super::report::{Report, Who};
+use super::orders::{ORDERS, Signer};
+use super::report::{Report, Subject};
 use super::samples::Latency;
-use super::size::Scene;
+use super::size::Setup;
 use anyhow::{Context, Result};
 use quorate_pki::{TlsMaterial, client_config};
 use rustls::ClientConnection;
@@ -24,33 +24,33 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// The pause between orders, which gives enough samples without adding load.
 const ORDER_EVERY: Duration = Duration::from_millis(10);
 
-pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
-    let coordinator = &scene.fleet.coordinator;
+pub fn measure(report: &mut Report, setup: &Setup) -> Result<()> {
+    let coordinator = &setup.fleet.coordinator;
     let address: SocketAddr = coordinator.address.parse()?;
     let hello = hello(&coordinator.access()?)?;
-    let asker = Asker::new(&scene.fleet)?;
-    let crowd = scene.fleet.crowd()?.handle().clone();
-    let (before, meanwhile, longest) = scene.fleet.block_on(async move {
+    let signer = Signer::new(&setup.fleet)?;
+    let crowd = setup.fleet.crowd()?.handle().clone();
+    let (before, meanwhile, longest) = setup.fleet.block_on(async move {
         let mut before = Vec::new();
         for _ in 0..ORDERS {
-            before.push(asker.ask().await?);
+            before.push(signer.sign().await?);
             sleep(ORDER_EVERY).await;
         }
         let clients = crowd.spawn(open_stalled(address, hello));
         let mut meanwhile = Vec::new();
         while !clients.is_finished() {
-            meanwhile.push(asker.ask().await?);
+            meanwhile.push(signer.sign().await?);
             sleep(ORDER_EVERY).await;
         }
         anyhow::Ok((before, meanwhile, clients.await??))
     })??;
-    let (agents, who) = (scene.agents(), Who::Quorate);
-    report.one(&figures::SLOW, agents, who, longest.as_secs_f64())?;
+    let (agents, subject) = (setup.agents(), Subject::Quorate);
+    report.one(&figures::SLOW, agents, subject, longest.as_secs_f64())?;
     let p99 = |took: Vec<Duration>| Latency::of(took).map(|it| it.p99.as_secs_f64());
     let p99s = p99(before).zip(p99(meanwhile.clone()));
     let (before, now) = p99s.context("no order was measured")?;
-    report.times(&figures::SLOW_ORDER, agents, who, meanwhile)?;
-    report.one(&figures::SLOW_SHARE, agents, who, now / before)
+    report.times(&figures::SLOW_ORDER, agents, subject, meanwhile)?;
+    report.one(&figures::SLOW_SHARE, agents, subject, now / before)
 }
 
 /// The bytes of an agent's ClientHello.

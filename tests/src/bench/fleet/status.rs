@@ -2,8 +2,8 @@
 //! nodes.
 
 use super::figures;
-use super::report::{Report, Who};
-use super::size::Scene;
+use super::report::{Report, Subject};
+use super::size::Setup;
 use crate::loadgen::cluster;
 use crate::loadgen::operator::Operator;
 use anyhow::Result;
@@ -16,8 +16,8 @@ const CALLS: usize = 4;
 const TIME: Duration = Duration::from_secs(5);
 const LISTS: usize = 20;
 
-pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
-    let coordinator = &scene.fleet.coordinator;
+pub fn measure(report: &mut Report, setup: &Setup) -> Result<()> {
+    let coordinator = &setup.fleet.coordinator;
     let (address, access) = (coordinator.address.clone(), coordinator.access()?);
     // One thread, so that the callers do not compete with the coordinator for cores.
     let callers = tokio::runtime::Builder::new_current_thread()
@@ -37,13 +37,13 @@ pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
         }
         anyhow::Ok(all)
     })?;
-    let (agents, who) = (scene.agents(), Who::Quorate);
+    let (agents, subject) = (setup.agents(), Subject::Quorate);
     let rate = took.len() as f64 / TIME.as_secs_f64();
-    report.one(&figures::STATUS, agents, who, rate)?;
-    report.times(&figures::STATUS_TIME, agents, who, took)?;
-    let operator = scene.fleet.operator.clone();
-    let took = scene.fleet.block_on(list(operator))??;
-    report.times(&figures::LIST, agents, who, took)
+    report.one(&figures::STATUS, agents, subject, rate)?;
+    report.times(&figures::STATUS_TIME, agents, subject, took)?;
+    let operator = setup.fleet.operator.clone();
+    let took = setup.fleet.block_on(list(operator))??;
+    report.times(&figures::LIST, agents, subject, took)
 }
 
 async fn ask(operator: Operator) -> Result<Vec<Duration>> {

@@ -1,7 +1,7 @@
 //! Compares the coordinator's store with raw disk syncs in the same directory, with normal and with slow syncs.
 
 use super::figures;
-use super::report::{Report, Who};
+use super::report::{Report, Subject};
 use crate::loadgen::fleet::on_disk;
 use crate::preload;
 use anyhow::{Context, Result, ensure};
@@ -50,7 +50,7 @@ pub fn measure(report: &mut Report) -> Result<()> {
         (&figures::SLOW_GROUP_SHARE, slow.group / slow.raw),
         (&figures::CERTIFICATES, certificates()?),
     ] {
-        report.one(figure, NO_AGENTS, Who::Quorate, value)?;
+        report.one(figure, NO_AGENTS, Subject::Quorate, value)?;
     }
     Ok(())
 }

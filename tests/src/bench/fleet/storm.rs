@@ -2,10 +2,10 @@
 //! and the latency for those that reconnect first.
 
 use super::figures;
-use super::heartbeats::{self, Heart};
-use super::orders::Asker;
-use super::report::{Report, Who};
-use super::size::{Scene, each};
+use super::heartbeats::{self, HeartbeatSession};
+use super::orders::Signer;
+use super::report::{Report, Subject};
+use super::size::{Setup, each};
 use anyhow::{Result, ensure};
 use quorate_agent::identity::AgentIdentity;
 use std::sync::Arc;
@@ -19,20 +19,20 @@ const COMMAND_EVERY: Duration = Duration::from_millis(200);
 const COMMAND: [&str; 2] = ["artifacts", "list"];
 const LIMIT: Duration = Duration::from_secs(120);
 
-pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
-    let (agents, who) = (scene.agents(), Who::Quorate);
-    let presence = Arc::clone(&scene.fleet.presence);
+pub fn measure(report: &mut Report, setup: &mut Setup) -> Result<()> {
+    let (agents, subject) = (setup.agents(), Subject::Quorate);
+    let presence = Arc::clone(&setup.fleet.presence);
     let before = presence.entered();
-    let early = heartbeats::enrol(&scene.fleet, "early", 1)?.remove(0);
+    let early = heartbeats::enrol(&setup.fleet, "early", 1)?.remove(0);
     let begun = Instant::now();
-    scene.fleet.coordinator.crash()?;
-    let fleet = &scene.fleet;
+    setup.fleet.coordinator.crash()?;
+    let fleet = &setup.fleet;
     let (over, wait) = watch::channel(None);
     fleet.spawn(async move {
         presence.returned(before, agents).await;
         over.send_replace(Some(begun.elapsed()));
     })?;
-    let orders = fleet.spawn(ask(Asker::new(fleet)?, wait.clone()))?;
+    let orders = fleet.spawn(ask(Signer::new(fleet)?, wait.clone()))?;
     let beats = fleet.spawn(beat(early, wait.clone()))?;
     let mut commands = Vec::new();
     let wall = loop {
@@ -53,20 +53,20 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
         std::thread::sleep(COMMAND_EVERY);
     };
     let cpu = fleet.coordinator.usage()?.cpu;
-    report.one(&figures::STORM, agents, who, wall.as_secs_f64())?;
-    report.one(&figures::STORM_CPU, agents, who, each(cpu, agents))?;
+    report.one(&figures::STORM, agents, subject, wall.as_secs_f64())?;
+    report.one(&figures::STORM_CPU, agents, subject, each(cpu, agents))?;
     let orders = fleet.block_on(orders)??;
-    report.times(&figures::STORM_ORDER, agents, who, orders)?;
-    report.times(&figures::STORM_COMMAND, agents, who, commands)?;
+    report.times(&figures::STORM_ORDER, agents, subject, orders)?;
+    report.times(&figures::STORM_COMMAND, agents, subject, commands)?;
     let answered = fleet.block_on(beats)???;
-    report.times(&figures::STORM_HEARTBEAT, agents, who, answered)
+    report.times(&figures::STORM_HEARTBEAT, agents, subject, answered)
 }
 
 /// Sends orders until all agents have reconnected. Orders fail until one of the cluster's members is back.
-async fn ask(asker: Asker, over: watch::Receiver<Option<Duration>>) -> Vec<Duration> {
+async fn ask(signer: Signer, over: watch::Receiver<Option<Duration>>) -> Vec<Duration> {
     let mut took = Vec::new();
     while over.borrow().is_none() {
-        took.extend(asker.ask().await.ok());
+        took.extend(signer.sign().await.ok());
         tokio::time::sleep(ORDER_EVERY).await;
     }
     took
@@ -78,11 +78,11 @@ async fn beat(
     identity: AgentIdentity,
     over: watch::Receiver<Option<Duration>>,
 ) -> Result<Vec<Duration>> {
-    let (mut heart, mut took) = (None, Vec::new());
+    let (mut session, mut took) = (None, Vec::new());
     while over.borrow().is_none() {
-        match &mut heart {
-            None => heart = Heart::open(&identity).await.ok(),
-            Some(heart) => took.push(heart.beat().await?),
+        match &mut session {
+            None => session = HeartbeatSession::open(&identity).await.ok(),
+            Some(session) => took.push(session.beat().await?),
         }
         tokio::time::sleep(ORDER_EVERY).await;
     }

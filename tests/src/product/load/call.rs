@@ -76,7 +76,7 @@ impl Caller {
                     return result;
                 };
                 // An overloaded API server asks clients to retry later.
-                self.tally.put_off();
+                self.tally.retried();
                 tokio::time::sleep(BUSY).await;
             }
         });
@@ -166,7 +166,7 @@ impl Caller {
                 let create = message(&[(1, KEY)]);
                 let asked = framed(&message(&[(1, &create)]));
                 // A watch lasts as long as its request stream stays open.
-                self.grpc_request("Watch/Watch", Body::Begun(asked))
+                self.grpc_request("Watch/Watch", Body::Open(asked))
             }
         }
     }

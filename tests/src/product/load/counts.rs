@@ -18,7 +18,7 @@ pub struct Counts {
     /// Requests that were not sent because too many were in flight.
     pub skipped: u64,
     /// Retries that the server asked for, because it was overloaded or stopping.
-    pub put_off: u64,
+    pub retried: u64,
     /// Watches that ended unexpectedly.
     pub watches_ended: u64,
     pub first_errors: Vec<String>,
@@ -44,7 +44,7 @@ impl fmt::Display for Counts {
             self.failed,
             self.tls_errors,
             self.skipped,
-            self.put_off,
+            self.retried,
             self.watches_ended,
             self.first_errors
         )
@@ -89,8 +89,8 @@ impl Tally {
         self.all().skipped += 1;
     }
 
-    pub fn put_off(&self) {
-        self.all().put_off += 1;
+    pub fn retried(&self) {
+        self.all().retried += 1;
     }
 
     pub fn answered(&self, through: &str, result: Result<(), Failure>) {

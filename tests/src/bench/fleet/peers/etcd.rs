@@ -2,7 +2,7 @@
 //! are delivered.
 
 use super::{Peer, Pki, first_line};
-use crate::bench::fleet::report::Who;
+use crate::bench::fleet::report::Subject;
 use anyhow::{Context, Result, anyhow};
 use http::uri::PathAndQuery;
 use quorate_agent::link::dial;
@@ -70,7 +70,7 @@ impl Etcd {
 }
 
 impl Peer for Etcd {
-    const WHO: Who = Who::Etcd;
+    const SUBJECT: Subject = Subject::Etcd;
     type Stream = Watch;
     type Writer = KvClient<Channel>;
 
@@ -146,17 +146,17 @@ impl Peer for Etcd {
         Ok(client)
     }
 
-    async fn tell_one(writer: &mut Self::Writer, number: usize) -> Result<()> {
+    async fn publish_one(writer: &mut Self::Writer, number: usize) -> Result<()> {
         put(writer, &number.to_string()).await
     }
 
-    async fn tell_each(writer: &mut Self::Writer, clients: usize) -> Result<()> {
+    async fn publish_each(writer: &mut Self::Writer, clients: usize) -> Result<()> {
         let mut writers = JoinSet::new();
         for first in 0..PUTS_AT_ONCE {
             let mut writer = writer.clone();
             writers.spawn(async move {
                 for number in (first..clients).step_by(PUTS_AT_ONCE) {
-                    Self::tell_one(&mut writer, number).await?;
+                    Self::publish_one(&mut writer, number).await?;
                 }
                 Ok(())
             });
@@ -164,7 +164,7 @@ impl Peer for Etcd {
         writers.join_all().await.into_iter().collect()
     }
 
-    async fn tell_all(writer: &mut Self::Writer) -> Result<()> {
+    async fn publish_all(writer: &mut Self::Writer) -> Result<()> {
         put(writer, ALL).await
     }
 }

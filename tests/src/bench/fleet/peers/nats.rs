@@ -2,7 +2,7 @@
 //! after the first line.
 
 use super::{Peer, Pki, first_line};
-use crate::bench::fleet::report::Who;
+use crate::bench::fleet::report::Subject;
 use anyhow::{Context, Result, bail, ensure};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -51,7 +51,7 @@ impl Nats {
 }
 
 impl Peer for Nats {
-    const WHO: Who = Who::Nats;
+    const SUBJECT: Subject = Subject::Nats;
     type Stream = Stream;
     type Writer = Stream;
 
@@ -118,15 +118,15 @@ impl Peer for Nats {
         Ok(stream)
     }
 
-    async fn tell_one(writer: &mut Stream, number: usize) -> Result<()> {
+    async fn publish_one(writer: &mut Stream, number: usize) -> Result<()> {
         publish(writer, [format!("one.{number}")]).await
     }
 
-    async fn tell_each(writer: &mut Stream, clients: usize) -> Result<()> {
+    async fn publish_each(writer: &mut Stream, clients: usize) -> Result<()> {
         publish(writer, (0..clients).map(|number| format!("one.{number}"))).await
     }
 
-    async fn tell_all(writer: &mut Stream) -> Result<()> {
+    async fn publish_all(writer: &mut Stream) -> Result<()> {
         publish(writer, ["all".to_owned()]).await
     }
 }

@@ -1,11 +1,11 @@
 //! Kills a daemon at its writes, by having strace inject SIGKILL at the n-th system call.
 //!
 //! At a sync, the data is in the file but not yet acknowledged. At `pwrite64` it is missing or partial. A daemon that
-//! was killed at every write would make no progress, so it is killed at one in [`LIFE`], and that many cases each start
+//! was killed at every write would make no progress, so it is killed at one in [`KILL_INTERVAL`], and that many cases each start
 //! at a different write.
 
-use super::scene::Scene;
-use super::strike::{After, kill};
+use super::inject::{Cleanup, kill};
+use super::testbed::Testbed;
 use crate::lab::{Host, eventually};
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 const TOOL: &str = "/usr/bin/strace";
 const WRAPPER: &str = "/usr/local/sbin/struck";
 /// The writes between two kills, enough for steps that keep state in memory across writes.
-pub const LIFE: usize = 8;
+pub const KILL_INTERVAL: usize = 8;
 /// A fixed script that takes its parameters as arguments. `when` counts calls per thread; one thread writes, and its
 /// first call is part of startup. Later runs last longer, so that a step with more writes also finishes.
 const SCRIPT: &str = r#"#!/bin/sh
@@ -28,18 +28,18 @@ exec strace -D -f -q -o /dev/null -e "trace=$call" -e "inject=$call:signal=KILL:
 "#;
 const BACK: Duration = Duration::from_secs(30);
 
-pub struct Struck;
+pub struct CrashLoop;
 
-impl Struck {
-    pub fn install(scene: &Scene, host: &Host) -> Result<()> {
+impl CrashLoop {
+    pub fn install(testbed: &Testbed, host: &Host) -> Result<()> {
         if !host.run(["test", "-e", TOOL])?.success() {
-            host.install_debs(&scene.tools()?)?;
+            host.install_debs(&testbed.tools()?)?;
         }
         host.write(WRAPPER, SCRIPT, 0o755)
     }
 
     /// Restarts the unit under strace. The first kill is at call number `first`.
-    pub fn begin(host: &Host, unit: &'static str, call: &str, first: usize) -> Result<After> {
+    pub fn begin(host: &Host, unit: &'static str, call: &str, first: usize) -> Result<Cleanup> {
         let file = format!("/run/systemd/system/{unit}.d/struck.conf");
         let command = host.ok(["systemctl", "show", "--property=ExecStart", "--value", unit])?;
         let folder = host.ok([
@@ -54,25 +54,25 @@ impl Struck {
         // The unit's syscall filter blocks ptrace. strace exits by itself, so systemd need not wait for it. The last
         // stop uses SIGKILL, because agents reconnect slowly after an orderly shutdown.
         let text = format!(
-            "[Service]\nExecStart=\nExecStart={WRAPPER} {call} {first} {LIFE} {command}\nSystemCallFilter=\nKillMode=process\nKillSignal=SIGKILL\n"
+            "[Service]\nExecStart=\nExecStart={WRAPPER} {call} {first} {KILL_INTERVAL} {command}\nSystemCallFilter=\nKillMode=process\nKillSignal=SIGKILL\n"
         );
         host.ok(["rm", "-f", &count])?;
         host.write(&file, text, 0o644)?;
         host.ok(["systemctl", "daemon-reload"])?;
         kill(host, unit)?;
         let host = host.clone();
-        Ok(After::lasting(move |scene| {
+        Ok(Cleanup::lasting(move |testbed| {
             let lives = host.ok(["cat", &count])?;
             host.ok(["systemctl", "stop", unit])?;
             host.ok(["rm", "-f", &file, &count])?;
             host.ok(["systemctl", "daemon-reload"])?;
             host.ok(["systemctl", "start", unit])?;
-            if host.name() == scene.fleet.coordinator.name() {
+            if host.name() == testbed.fleet.coordinator.name() {
                 eventually(BACK, "the coordinator to be back", || {
-                    scene.fleet.quorate(&["nodes"]).map(Some)
+                    testbed.fleet.quorate(&["nodes"]).map(Some)
                 })?;
             } else {
-                scene.fleet.wait_none_lost()?;
+                testbed.fleet.wait_none_lost()?;
             }
             let deaths = lives.trim().parse::<usize>()?.saturating_sub(1);
             ensure!(deaths > 0, "the daemon was never killed");

@@ -1,8 +1,8 @@
 //! A stale copy of the coordinator on another machine, made before the coordinator's last restart.
 
+use super::inject::{COORDINATOR, Cleanup, kill};
 use super::operation::MEMBERS;
-use super::scene::Scene;
-use super::strike::{After, COORDINATOR, kill};
+use super::testbed::Testbed;
 use crate::lab::{Host, Output, eventually};
 use crate::product::packages::packages;
 use anyhow::{Context, Result, bail, ensure};
@@ -25,20 +25,20 @@ const COPIED: &str = "another machine's coordinator";
 const MACHINE_ID: &str = "/etc/machine-id";
 
 /// The host is removed on drop.
-pub struct Twin(Host);
+pub struct StaleCopy(Host);
 
-impl Twin {
-    pub fn boot(scene: &Scene) -> Result<Self> {
-        let twin = Twin(scene.fleet.lab.host(NAME)?);
-        twin.0.install_debs(&[&packages()?.coordinator])?;
-        Ok(twin)
+impl StaleCopy {
+    pub fn boot(testbed: &Testbed) -> Result<Self> {
+        let stale_copy = StaleCopy(testbed.fleet.lab.host(NAME)?);
+        stale_copy.0.install_debs(&[&packages()?.coordinator])?;
+        Ok(stale_copy)
     }
 
     /// Checks that a second coordinator refuses to start on the same state and on a copy. Then starts the copy with a
     /// cloned machine ID, restarts the original so that it has the higher epoch, and redirects one node to the copy,
     /// which must step down.
-    pub fn start(self, scene: &Scene) -> Result<After> {
-        let coordinator = &scene.fleet.coordinator;
+    pub fn start(self, testbed: &Testbed) -> Result<Cleanup> {
+        let coordinator = &testbed.fleet.coordinator;
         refused(coordinator, IN_USE)?;
         coordinator.ok(["sh", "-c", COPY_STATE])?;
         self.0.write(COPY, coordinator.read(COPY)?, 0o600)?;
@@ -57,13 +57,13 @@ impl Twin {
         })?;
         kill(coordinator, COORDINATOR)?;
         // Wait until the node has seen the higher epoch.
-        let redirected = scene.fleet.node(REDIRECTED)?;
+        let redirected = testbed.fleet.node(REDIRECTED)?;
         eventually(SOON, "the coordinator to be back", || {
-            scene.fleet.wait_connected(REDIRECTED).map(Some)
+            testbed.fleet.wait_connected(REDIRECTED).map(Some)
         })?;
         let address = format!("{to}:{PORT}");
         redirected.ok(["quorate-agent", "coordinator", &address])?;
-        Ok(After::new(move |scene| self.finish(scene)))
+        Ok(Cleanup::new(move |testbed| self.finish(testbed)))
     }
 
     fn quorate(&self, words: &[&str]) -> Result<Output> {
@@ -75,14 +75,14 @@ impl Twin {
     }
 
     /// Checks that the copy has stepped down and has no connected nodes.
-    fn finish(self, scene: &Scene) -> Result<String> {
-        let said = eventually(SOON, "the copy to step down", || {
+    fn finish(self, testbed: &Testbed) -> Result<String> {
+        let printed = eventually(SOON, "the copy to step down", || {
             let status = self.quorate(&["status"])?;
-            let said = format!("{}{}", status.stdout, status.stderr);
-            ensure!(said.contains("SUPERSEDED"), "{said}");
+            let printed = format!("{}{}", status.stdout, status.stderr);
+            ensure!(printed.contains("SUPERSEDED"), "{printed}");
             Ok(Some(()))
         });
-        said.with_context(|| {
+        printed.with_context(|| {
             let log = self.0.run(["journalctl", "--no-pager", "-u", COORDINATOR]);
             log.map_or_else(|error| format!("{error:#}"), |log| log.stdout)
         })?;
@@ -94,15 +94,17 @@ impl Twin {
             connected.is_empty(),
             "nodes are connected to the copy: {connected:?}"
         );
-        scene.fleet.wait_none_lost()?;
+        testbed.fleet.wait_none_lost()?;
         // Enroll again so that the node forgets this address. Otherwise it would connect to the next copy while the
         // coordinator restarts, and stay there.
-        scene.fleet.enroll_again(scene.fleet.node(REDIRECTED)?)?;
+        testbed
+            .fleet
+            .enroll_again(testbed.fleet.node(REDIRECTED)?)?;
         Ok("the copy stepped down".to_owned())
     }
 }
 
-impl Drop for Twin {
+impl Drop for StaleCopy {
     fn drop(&mut self) {
         if let Err(error) = self.0.down() {
             eprintln!("lab: {error:#}");

@@ -13,14 +13,14 @@ const LONGEST_NAME: usize = 12;
 
 /// The directory layout of a lab. Labs in different directories are independent.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct Layout {
     dir: PathBuf,
     /// The directory of the caches and journals, which parallel labs share.
     home: PathBuf,
     tag: String,
 }
 
-impl Place {
+impl Layout {
     /// `$QUORATE_LAB`, or /var/lib/quorate-lab.
     pub fn from_env() -> Result<Self> {
         let dir = env::var_os("QUORATE_LAB").unwrap_or_else(|| DEFAULT_DIR.into());
@@ -143,15 +143,15 @@ mod tests {
 
     #[test]
     fn two_folders_are_two_labs() {
-        let one = Place::at(Path::new("/var/lib/one")).unwrap();
-        let two = Place::at(Path::new("/var/lib/two")).unwrap();
+        let one = Layout::at(Path::new("/var/lib/one")).unwrap();
+        let two = Layout::at(Path::new("/var/lib/two")).unwrap();
         assert_ne!(one.scoped("n1"), two.scoped("n1"));
-        assert!(Place::at(Path::new("/var/a,b")).is_err());
+        assert!(Layout::at(Path::new("/var/a,b")).is_err());
     }
 
     #[test]
     fn parallel_labs_share_only_caches_and_journals() {
-        let one = Place::at(Path::new("/var/lib/one")).unwrap();
+        let one = Layout::at(Path::new("/var/lib/one")).unwrap();
         let two = one.beside().unwrap();
         assert_ne!(one.scoped("n1"), two.scoped("n1"));
         assert!(!two.hosts_dir().starts_with(one.hosts_dir()));

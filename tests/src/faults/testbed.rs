@@ -1,11 +1,11 @@
 //! The hosts of the fault matrix, and running one case on them.
 
+use super::case::{Case, Moment};
 use super::client::Client;
 use super::distribution::Distribution;
 use super::events;
 use super::journals::Journals;
 use super::operation::{CLUSTER, JOINER, MEMBERS, Operation, SUCCESSOR};
-use super::place::{Moment, Place};
 use super::table::Row;
 use super::writer::{Writer, Writes};
 use crate::lab::{Host, Lab, eventually};
@@ -26,7 +26,7 @@ const CONVERGE: Duration = Duration::from_secs(120);
 /// The limit with a fault that lasts for the whole operation.
 const CONVERGE_LASTING: Duration = Duration::from_secs(180);
 
-pub struct Scene {
+pub struct Testbed {
     pub fleet: Fleet,
     distribution: Distribution,
     tools: PathBuf,
@@ -46,14 +46,14 @@ enum Stage {
     Formed,
 }
 
-impl Scene {
+impl Testbed {
     /// With `again`, the disks are saved so that [`Self::make_fresh`] can restore them.
     pub fn new(lab: Lab, distribution: Distribution, again: bool) -> Result<Self> {
         let tools = lab.debs(&TOOLS)?;
         let names: Vec<&str> = (MEMBERS.into_iter().chain([JOINER, SUCCESSOR]))
             .chain(BALANCERS)
             .collect();
-        let scene = Scene {
+        let testbed = Testbed {
             fleet: distribution.fleet(lab, &names)?,
             distribution,
             tools,
@@ -64,11 +64,11 @@ impl Scene {
             injected: 0,
         };
         if again {
-            scene.each_host(Host::shut_down)?;
-            scene.each_host(Host::save_disk)?;
-            scene.boot()?;
+            testbed.each_host(Host::shut_down)?;
+            testbed.each_host(Host::save_disk)?;
+            testbed.boot()?;
         }
-        Ok(scene)
+        Ok(testbed)
     }
 
     /// Restores the hosts to their state before any cluster.
@@ -211,9 +211,9 @@ impl Scene {
     }
 
     /// Runs one case and evaluates the result.
-    pub fn row(&mut self, place: &Place) -> Result<Row> {
-        self.make_ready_for(place.operation)?;
-        if let Some(removed) = place.operation.leaves() {
+    pub fn row(&mut self, case: &Case) -> Result<Row> {
+        self.make_ready_for(case.operation)?;
+        if let Some(removed) = case.operation.leaves() {
             self.make_lead(removed)?;
         }
         let began_from = self.history();
@@ -225,25 +225,25 @@ impl Scene {
         let mut client = self.client()?;
         let observer = Observer::with(move || client.members());
         let (subject, took, note) = self
-            .run_with_fault(place)
+            .run_with_fault(case)
             .map_err(|error| anyhow!("{error:#}\n{}", events::records(&self.fleet)))?;
-        self.ended(place.operation)?;
-        let (looks, violations) = observer.finish();
+        self.ended(case.operation)?;
+        let (reads, violations) = observer.finish();
         let writes = self.writes()?;
         self.injected += 1;
         Ok(Row {
-            fault: place.strike.name(),
-            operation: place.operation.name().to_owned(),
-            step: place.moment.to_string(),
+            fault: case.fault.name(),
+            operation: case.operation.name().to_owned(),
+            step: case.moment.to_string(),
             subject: subject.name().to_owned(),
             began_from,
             seconds: Some((took.as_secs_f64() * 10.0).round() / 10.0),
             good: violations.is_empty()
-                && looks > 0
+                && reads > 0
                 && writes.all > written_before
                 && writes.lost.is_empty(),
             invariants: match violations.first() {
-                None => format!("held ({looks} checks)"),
+                None => format!("held ({reads} checks)"),
                 Some(first) => format!("BROKEN: {first}"),
             },
             written_during: writes.all.saturating_sub(written_before),
@@ -254,14 +254,14 @@ impl Scene {
     }
 
     /// Returns the target, the time from the fault until the cluster is healthy, and the fault's note.
-    fn run_with_fault(&self, place: &Place) -> Result<(Host, Duration, String)> {
-        let Place {
-            strike,
+    fn run_with_fault(&self, case: &Case) -> Result<(Host, Duration, String)> {
+        let Case {
+            fault,
             operation,
             moment,
-        } = *place;
+        } = *case;
         let about = self.fleet.node(operation.subject())?;
-        let prepared = strike.prepare(self, about, moment)?;
+        let prepared = fault.prepare(self, about, moment)?;
         let journals = Journals::from_now(&self.fleet.nodes);
         let id = self.begin(operation)?;
         let subject = match moment {
@@ -269,7 +269,7 @@ impl Scene {
             Moment::Write(_) | Moment::Throughout => about.clone(),
         };
         let since = Instant::now();
-        let after = strike.strike(self, &subject, prepared)?;
+        let after = fault.inject(self, &subject, prepared)?;
         self.converged(&id, operation, after.lasts())?;
         let took = since.elapsed();
         let note = after.finish(self)?;

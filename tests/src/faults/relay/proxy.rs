@@ -29,7 +29,7 @@ const LOSE: usize = 6;
 
 /// What all proxies have seen.
 #[derive(Default)]
-pub struct Post(Mutex<Seen>);
+pub struct Recorder(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
@@ -48,13 +48,13 @@ pub struct Counts {
     pub lost: usize,
 }
 
-impl Post {
+impl Recorder {
     fn seen(&self) -> MutexGuard<'_, Seen> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that every order had the same result at each delivery.
-    pub fn judge(&self) -> Result<Counts> {
+    pub fn verify(&self) -> Result<Counts> {
         let seen = self.seen();
         for (id, results) in &seen.results {
             let first = results.first();
@@ -94,18 +94,18 @@ impl Post {
     }
 }
 
-pub struct Desk {
+pub struct Proxy {
     dialer: Dialer,
     upstream: String,
-    post: Arc<Post>,
+    recorder: Arc<Recorder>,
 }
 
-impl Desk {
-    pub fn new(dialer: Dialer, upstream: String, post: Arc<Post>) -> Self {
-        Desk {
+impl Proxy {
+    pub fn new(dialer: Dialer, upstream: String, recorder: Arc<Recorder>) -> Self {
+        Proxy {
             dialer,
             upstream,
-            post,
+            recorder,
         }
     }
 
@@ -120,7 +120,7 @@ impl Desk {
 }
 
 #[tonic::async_trait]
-impl Agent for Desk {
+impl Agent for Proxy {
     type SessionStream = ReceiverStream<Result<CoordinatorMessage, Status>>;
     type FetchArtifactStream = Streaming<ArtifactChunk>;
 
@@ -130,15 +130,19 @@ impl Agent for Desk {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let mut client = self.client().await?;
         let (up, from_agent) = mpsc::channel(QUEUE);
-        tokio::spawn(upwards(request.into_inner(), up, Arc::clone(&self.post)));
+        tokio::spawn(forward_upstream(
+            request.into_inner(),
+            up,
+            Arc::clone(&self.recorder),
+        ));
         let session = client.session(ReceiverStream::new(from_agent)).await?;
         let (down, from_coordinator) = mpsc::channel(QUEUE);
-        let downwards = Downwards {
+        let downstream = Downstream {
             down,
-            post: Arc::clone(&self.post),
+            recorder: Arc::clone(&self.recorder),
             before: Vec::new(),
         };
-        tokio::spawn(downwards.run(session.into_inner()));
+        tokio::spawn(downstream.run(session.into_inner()));
         Ok(Response::new(ReceiverStream::new(from_coordinator)))
     }
 
@@ -166,11 +170,15 @@ impl Agent for Desk {
     }
 }
 
-async fn upwards(mut agent: Streaming<AgentMessage>, up: Sender<AgentMessage>, post: Arc<Post>) {
+async fn forward_upstream(
+    mut agent: Streaming<AgentMessage>,
+    up: Sender<AgentMessage>,
+    recorder: Arc<Recorder>,
+) {
     while let Ok(Some(message)) = agent.message().await {
         let twice = match &message.message {
             Some(FromAgent::Done(done)) => {
-                if done.result.as_ref().is_some_and(|it| post.loses(it)) {
+                if done.result.as_ref().is_some_and(|it| recorder.loses(it)) {
                     continue;
                 }
                 true
@@ -195,14 +203,14 @@ async fn upwards(mut agent: Streaming<AgentMessage>, up: Sender<AgentMessage>, p
     }
 }
 
-struct Downwards {
+struct Downstream {
     down: Sender<Result<CoordinatorMessage, Status>>,
-    post: Arc<Post>,
+    recorder: Arc<Recorder>,
     /// All orders of this session so far.
     before: Vec<CoordinatorMessage>,
 }
 
-impl Downwards {
+impl Downstream {
     /// Runs until either side closes.
     async fn run(mut self, mut coordinator: Streaming<CoordinatorMessage>) {
         let mut held: Option<CoordinatorMessage> = None;
@@ -222,7 +230,7 @@ impl Downwards {
                             Some(())
                         }
                         (true, Some(earlier)) => {
-                            self.post.seen().counts.swapped += 1;
+                            self.recorder.seen().counts.swapped += 1;
                             let later = self.deliver(Some(message)).await;
                             later.and(self.deliver(Some(earlier)).await)
                         }
@@ -246,13 +254,13 @@ impl Downwards {
             return Some(());
         };
         if let Some(FromCoordinator::Delivery(delivery)) = &message.message {
-            self.post.delivers(delivery);
+            self.recorder.delivers(delivery);
         }
         self.send(message.clone()).await?;
         self.send(message.clone()).await?;
         if !self.before.is_empty() {
             let earlier = self.before[self.before.len() / 2].clone();
-            self.post.seen().counts.late += 1;
+            self.recorder.seen().counts.late += 1;
             self.send(earlier).await?;
         }
         self.send(message.clone()).await?;

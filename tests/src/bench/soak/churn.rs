@@ -1,6 +1,6 @@
 //! The soak test's workload: repeated operations, orders, reconnects, enrollments and revocations.
 
-use crate::bench::fleet::orders::Asker;
+use crate::bench::fleet::orders::Signer;
 use crate::loadgen::cluster::{self, CONTROL_PLANES};
 use crate::loadgen::fleet::Node;
 use crate::loadgen::{Durations, Fleet, Usage};
@@ -24,24 +24,24 @@ const REDIALS: usize = 20;
 /// growth, because each machine's records are kept for a month.
 const TRANSIENT: usize = 10;
 
-pub struct Life {
+pub struct Churn {
     fleet: Fleet,
     /// The cluster's nodes come first.
     nodes: Vec<Node>,
     joined: usize,
-    asker: Asker,
+    signer: Signer,
     dialed: Instant,
     passing: VecDeque<String>,
     turns: usize,
 }
 
-impl Life {
+impl Churn {
     /// Fills the audit log first, which would otherwise grow for an hour.
     pub fn begin(agents: usize) -> Result<Self> {
         let nodes = cluster::nodes(agents - CONTROL_PLANES);
         let fleet = Fleet::new(&nodes, Durations::AT_ONCE)?;
-        let life = Life {
-            asker: Asker::new(&fleet)?,
+        let churn = Churn {
+            signer: Signer::new(&fleet)?,
             dialed: Instant::now(),
             fleet,
             joined: (agents / JOINED).max(CONTROL_PLANES + 1),
@@ -49,9 +49,9 @@ impl Life {
             passing: VecDeque::new(),
             turns: 0,
         };
-        life.apply()?;
-        life.sign(AUDIT_KEPT)?;
-        Ok(life)
+        churn.apply()?;
+        churn.sign(AUDIT_KEPT)?;
+        Ok(churn)
     }
 
     pub fn usage(&self) -> Result<Usage> {
@@ -62,7 +62,7 @@ impl Life {
         self.turns += 1;
         if self.dialed.elapsed() >= DIALED_FOR {
             self.fleet.dial_operator()?;
-            self.asker = Asker::new(&self.fleet)?;
+            self.signer = Signer::new(&self.fleet)?;
             self.dialed = Instant::now();
         }
         // Change one node's label, which causes an operation with one order.
@@ -85,8 +85,8 @@ impl Life {
     }
 
     fn sign(&self, count: usize) -> Result<()> {
-        let asker = self.asker.clone();
-        let signed = async move { asker.ask_often(count).await };
+        let signer = self.signer.clone();
+        let signed = async move { signer.sign_repeatedly(count).await };
         self.fleet.block_on(signed)?.map(drop)
     }
 
@@ -108,7 +108,7 @@ impl Life {
     }
 }
 
-impl fmt::Display for Life {
+impl fmt::Display for Churn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

@@ -10,17 +10,21 @@ pub fn a_wrong_file_is_refused(fleet: &Fleet, text: &str, members: &[&Host]) -> 
     let wrong = text.replace(&format!("\"{}\"", members[1].ip()), "\"10.99.99.99\"");
     ensure!(wrong != text, "the address was not found in {text}");
     let output = fleet.try_apply(&wrong, FORM)?;
-    let said = format!("{}{}", output.stdout, output.stderr);
-    ensure!(output.status == 1, "ended with {}: {said}", output.status);
+    let printed = format!("{}{}", output.stdout, output.stderr);
     ensure!(
-        said.contains("10.99.99.99 is not on this machine"),
-        "{said}"
+        output.status == 1,
+        "ended with {}: {printed}",
+        output.status
+    );
+    ensure!(
+        printed.contains("10.99.99.99 is not on this machine"),
+        "{printed}"
     );
     Ok(())
 }
 
 /// Requires a cluster that was formed from `text`.
-pub fn given_up_and_formed_anew(
+pub fn forgets_and_forms_again(
     fleet: &Fleet,
     text: &str,
     members: &[&Host],

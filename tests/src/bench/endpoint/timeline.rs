@@ -12,12 +12,12 @@ const STAGES: [(&str, &str); 4] = [
 ];
 
 /// Times are Unix milliseconds of the coordinator's clock.
-pub struct Trail {
+pub struct Timeline {
     entered: Vec<(&'static str, i64)>,
     pub finished_ms: i64,
 }
 
-impl Trail {
+impl Timeline {
     /// Builds it from audit entries (action and time) and the operation's start and end.
     pub fn read(entries: &[(String, i64)], started_ms: i64, finished_ms: i64) -> Result<Self> {
         ensure!(finished_ms != 0, "the rotation has not ended");
@@ -29,7 +29,7 @@ impl Trail {
             let entry = entry.with_context(|| format!("no {what} in the audit log"))?;
             entered.push((stage, entry.1));
         }
-        Ok(Trail {
+        Ok(Timeline {
             entered,
             finished_ms,
         })
@@ -71,7 +71,7 @@ mod tests {
             entry("switch", 1_200),
             entry("switch", 500),
         ];
-        let trail = Trail::read(&entries, 1_000, 2_400).unwrap();
+        let timeline = Timeline::read(&entries, 1_000, 2_400).unwrap();
         let expected = [
             ("accept", 200),
             ("switch", 300),
@@ -80,11 +80,11 @@ mod tests {
             ("retire", 500),
         ];
         assert_eq!(
-            trail.stages(),
+            timeline.stages(),
             expected.map(|(stage, ms)| (stage, Duration::from_millis(ms)))
         );
-        assert_eq!(trail.entered("soak").unwrap(), 1_500);
-        assert!(Trail::read(&entries, 1_000, 0).is_err());
-        assert!(Trail::read(&entries[1..], 1_000, 2_400).is_err());
+        assert_eq!(timeline.entered("soak").unwrap(), 1_500);
+        assert!(Timeline::read(&entries, 1_000, 0).is_err());
+        assert!(Timeline::read(&entries[1..], 1_000, 2_400).is_err());
     }
 }

@@ -1,14 +1,14 @@
 //! The cases of the fault matrix: which fault hits which operation, and when.
 
+use super::crash_loop;
 use super::distribution::Distribution;
+use super::inject::{Fault, Span};
 use super::operation::Operation;
-use super::strike::{Span, Strike};
-use super::transitions;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
-    pub strike: Strike,
+pub struct Case {
+    pub fault: Fault,
     pub operation: Operation,
     pub moment: Moment,
 }
@@ -22,10 +22,10 @@ pub enum Moment {
     Throughout,
 }
 
-impl Place {
-    pub fn new(strike: Strike, operation: Operation, moment: Moment) -> Self {
-        Place {
-            strike,
+impl Case {
+    pub fn new(fault: Fault, operation: Operation, moment: Moment) -> Self {
+        Case {
+            fault,
             operation,
             moment,
         }
@@ -39,29 +39,29 @@ impl Place {
 
     /// All cases. Every fault and operation appears once before any appears twice, so that a shortened run still covers
     /// all.
-    pub fn all(distribution: Distribution) -> Vec<Place> {
+    pub fn all(distribution: Distribution) -> Vec<Case> {
         let mut all = Vec::new();
-        for strike in Strike::ALL {
+        for fault in Fault::ALL {
             for operation in Operation::ALL {
-                let moments = moments(strike, &operation.steps(distribution)).into_iter();
+                let moments = moments(fault, &operation.steps(distribution)).into_iter();
                 all.extend(
                     moments
-                        .map(|it| Place::new(strike, operation, it))
+                        .map(|it| Case::new(fault, operation, it))
                         .enumerate(),
                 );
             }
         }
         all.sort_by_key(|(turn, _)| *turn);
-        all.into_iter().map(|(_, place)| place).collect()
+        all.into_iter().map(|(_, case)| case).collect()
     }
 }
 
-fn moments(strike: Strike, steps: &[Moment]) -> Vec<Moment> {
-    match strike.span() {
+fn moments(fault: Fault, steps: &[Moment]) -> Vec<Moment> {
+    match fault.span() {
         Span::EachStep => steps.to_vec(),
         Span::OneStep => steps[..1].to_vec(),
-        Span::EachWrite => (1..=transitions::LIFE).map(Moment::Write).collect(),
-        Span::SomeWrites => vec![Moment::Write(transitions::LIFE / 2)],
+        Span::EachWrite => (1..=crash_loop::KILL_INTERVAL).map(Moment::Write).collect(),
+        Span::SomeWrites => vec![Moment::Write(crash_loop::KILL_INTERVAL / 2)],
         Span::Throughout => vec![Moment::Throughout],
     }
 }
@@ -77,9 +77,9 @@ impl fmt::Display for Moment {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (fault, operation) = (self.strike.name(), self.operation.name());
+        let (fault, operation) = (self.fault.name(), self.operation.name());
         write!(f, "{fault}: {operation}: {}", self.moment)
     }
 }
@@ -92,8 +92,8 @@ mod tests {
     /// `--resume` identifies rows by their names.
     #[test]
     fn case_names_are_unique() {
-        let all = Place::all(Distribution::Kubeadm);
-        let names: BTreeSet<String> = all.iter().map(Place::to_string).collect();
+        let all = Case::all(Distribution::Kubeadm);
+        let names: BTreeSet<String> = all.iter().map(Case::to_string).collect();
         assert_eq!(names.len(), all.len());
     }
 }

@@ -27,12 +27,12 @@ pub trait Plain: Sync {
     fn wipe(&self, host: &Host) -> Result<()>;
 }
 
-pub struct Bed {
+pub struct Testbed {
     pub fleet: Fleet,
     pub text: String,
 }
 
-impl Bed {
+impl Testbed {
     pub fn etcd() -> Result<Self> {
         let lab = Lab::open()?;
         let debs = lab.debs(&["etcd-server", "etcd-client"])?;
@@ -60,9 +60,9 @@ impl Bed {
     }
 
     fn installed(fleet: Fleet, text: String) -> Result<Self> {
-        let bed = Bed { fleet, text };
-        bed.stop_product()?;
-        for (host, folder) in bed.states() {
+        let testbed = Testbed { fleet, text };
+        testbed.stop_product()?;
+        for (host, folder) in testbed.states() {
             // Artifacts never change, so they are kept between rounds.
             host.ok([
                 "tar",
@@ -75,9 +75,9 @@ impl Bed {
                 ".",
             ])?;
         }
-        bed.start_daemons()?;
-        bed.fleet.apply(&bed.text, INSTALL)?;
-        Ok(bed)
+        testbed.start_daemons()?;
+        testbed.fleet.apply(&testbed.text, INSTALL)?;
+        Ok(testbed)
     }
 
     fn states(&self) -> Vec<(&Host, &'static str)> {

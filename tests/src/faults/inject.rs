@@ -1,0 +1,387 @@
+//! The faults. Whatever a fault takes away returns after a while, and quorate is not notified of either.
+
+use super::case::Moment;
+use super::clock::{self, Shift};
+use super::crash_loop::CrashLoop;
+use super::operation::{JOINER, MEMBERS, SUCCESSOR};
+use super::relay::Relay;
+use super::stale_copy::StaleCopy;
+use super::testbed::Testbed;
+use super::{disks, expired};
+use crate::lab::{Host, eventually};
+use crate::product::etcd;
+use anyhow::{Result, bail};
+use std::thread::sleep;
+use std::time::Duration;
+
+/// The length of an outage: shorter than any dead-node threshold, and longer than an election or a heartbeat.
+pub const OUTAGE: Duration = Duration::from_secs(10);
+pub const COORDINATOR: &str = "quorate-coordinator.service";
+pub const AGENT: &str = "quorate-agent.service";
+/// The limit for etcd to respond while the cluster is forming.
+const SERVES: Duration = Duration::from_secs(90);
+/// Slows a member down by stopping etcd for 300 ms of every 400 ms, as a poor disk or network would.
+const SLOW: &str = "while :; do p=$(pgrep -x etcd) && kill -STOP $p && sleep 0.3; kill -CONT $p; sleep 0.1; done 2>/dev/null";
+const RESUME_ETCD: &str = "p=$(pgrep -x etcd) && kill -CONT $p";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    CoordinatorKilled,
+    CoordinatorKilledAtSyncs,
+    CoordinatorKilledInWrites,
+    CoordinatorPoweredOff,
+    AgentKilled,
+    AgentKilledAtSyncs,
+    HostPoweredOff,
+    SubjectCutOff,
+    SubjectIncomingDropped,
+    LeaderCutOff,
+    LeaderIncomingDropped,
+    CoordinatorCutOff,
+    CoordinatorOutgoingDropped,
+    FollowerPaused,
+    FollowerSlow,
+    CoordinatorDiskFull,
+    AgentDiskFull,
+    StoreDamaged,
+    StoreCutShort,
+    /// The leader is partitioned from the other members, but not from the coordinator.
+    LeaderWithoutPeers,
+    /// etcd raises the NOSPACE alarm and rejects writes.
+    NoSpace,
+    IdentityExpired,
+    CoordinatorClock(Shift),
+    SubjectClock(Shift),
+    StaleCopy,
+    OrdersMangled,
+}
+
+/// Determines how many cases a fault has per operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Span {
+    EachStep,
+    OneStep,
+    EachWrite,
+    SomeWrites,
+    Throughout,
+}
+
+impl Fault {
+    pub const ALL: [Fault; 32] = [
+        Fault::CoordinatorKilled,
+        Fault::CoordinatorKilledAtSyncs,
+        Fault::CoordinatorKilledInWrites,
+        Fault::CoordinatorPoweredOff,
+        Fault::AgentKilled,
+        Fault::AgentKilledAtSyncs,
+        Fault::HostPoweredOff,
+        Fault::SubjectCutOff,
+        Fault::SubjectIncomingDropped,
+        Fault::LeaderCutOff,
+        Fault::LeaderIncomingDropped,
+        Fault::CoordinatorCutOff,
+        Fault::CoordinatorOutgoingDropped,
+        Fault::FollowerPaused,
+        Fault::FollowerSlow,
+        Fault::CoordinatorDiskFull,
+        Fault::AgentDiskFull,
+        Fault::StoreDamaged,
+        Fault::StoreCutShort,
+        Fault::LeaderWithoutPeers,
+        Fault::NoSpace,
+        Fault::IdentityExpired,
+        Fault::CoordinatorClock(Shift::HoursAhead),
+        Fault::CoordinatorClock(Shift::HoursBehind),
+        Fault::CoordinatorClock(Shift::YearAhead),
+        Fault::CoordinatorClock(Shift::YearBehind),
+        Fault::SubjectClock(Shift::HoursAhead),
+        Fault::SubjectClock(Shift::HoursBehind),
+        Fault::SubjectClock(Shift::YearAhead),
+        Fault::SubjectClock(Shift::YearBehind),
+        Fault::StaleCopy,
+        Fault::OrdersMangled,
+    ];
+
+    pub fn name(self) -> String {
+        let name = match self {
+            Fault::CoordinatorKilled => "coordinator killed",
+            Fault::CoordinatorKilledAtSyncs => "coordinator killed at commits",
+            Fault::CoordinatorKilledInWrites => "coordinator killed in writes",
+            Fault::CoordinatorPoweredOff => "coordinator powered off 10 s",
+            Fault::AgentKilled => "agent killed",
+            Fault::AgentKilledAtSyncs => "agent killed at syncs",
+            Fault::HostPoweredOff => "host powered off 10 s",
+            Fault::SubjectCutOff => "subject cut off 10 s",
+            Fault::SubjectIncomingDropped => "subject hears nobody 10 s",
+            Fault::LeaderCutOff => "leader cut off 10 s",
+            Fault::LeaderIncomingDropped => "leader hears nobody 10 s",
+            Fault::CoordinatorCutOff => "coordinator cut off 10 s",
+            Fault::CoordinatorOutgoingDropped => "coordinator unheard 10 s",
+            Fault::FollowerPaused => "follower paused 10 s",
+            Fault::FollowerSlow => "follower slow (300 ms)",
+            Fault::CoordinatorDiskFull => "coordinator disk full",
+            Fault::AgentDiskFull => "agent disk full",
+            Fault::StoreDamaged => "store damaged",
+            Fault::StoreCutShort => "store cut short",
+            Fault::LeaderWithoutPeers => "leader without its peers 10 s",
+            Fault::NoSpace => "etcd out of space 10 s",
+            Fault::IdentityExpired => "agent certificate expired",
+            Fault::CoordinatorClock(shift) => return format!("coordinator clock {shift}"),
+            Fault::SubjectClock(shift) => return format!("subject clock {shift}"),
+            Fault::StaleCopy => "stale copy of the coordinator",
+            Fault::OrdersMangled => "orders thrice and out of order",
+        };
+        name.to_owned()
+    }
+
+    pub fn span(self) -> Span {
+        match self {
+            Fault::CoordinatorKilledAtSyncs => Span::EachWrite,
+            Fault::CoordinatorKilledInWrites | Fault::AgentKilledAtSyncs => Span::SomeWrites,
+            Fault::FollowerSlow | Fault::OrdersMangled => Span::Throughout,
+            Fault::AgentKilled
+            | Fault::HostPoweredOff
+            | Fault::SubjectCutOff
+            | Fault::LeaderCutOff
+            | Fault::CoordinatorCutOff => Span::EachStep,
+            Fault::CoordinatorKilled
+            | Fault::CoordinatorPoweredOff
+            | Fault::SubjectIncomingDropped
+            | Fault::LeaderIncomingDropped
+            | Fault::CoordinatorOutgoingDropped
+            | Fault::FollowerPaused
+            | Fault::CoordinatorDiskFull
+            | Fault::AgentDiskFull
+            | Fault::StoreDamaged
+            | Fault::StoreCutShort
+            | Fault::LeaderWithoutPeers
+            | Fault::NoSpace
+            | Fault::IdentityExpired
+            | Fault::CoordinatorClock(_)
+            | Fault::SubjectClock(_)
+            | Fault::StaleCopy => Span::OneStep,
+        }
+    }
+
+    /// Sets up what the fault needs before the operation starts.
+    pub fn prepare(self, testbed: &Testbed, subject: &Host, moment: Moment) -> Result<Prepared> {
+        let coordinator = &testbed.fleet.coordinator;
+        let dying = |host, unit, call| {
+            let Moment::Write(first) = moment else {
+                bail!("{} is injected at a write, not at {moment}", self.name());
+            };
+            CrashLoop::install(testbed, host)?;
+            CrashLoop::begin(host, unit, call, first).map(Prepared::Begun)
+        };
+        match self {
+            Fault::CoordinatorKilledAtSyncs => {
+                return dying(coordinator, COORDINATOR, "fdatasync");
+            }
+            Fault::CoordinatorKilledInWrites => {
+                return dying(coordinator, COORDINATOR, "pwrite64");
+            }
+            Fault::AgentKilledAtSyncs => return dying(subject, AGENT, "fsync"),
+            Fault::CoordinatorClock(_) => clock::install(coordinator, COORDINATOR)?,
+            Fault::SubjectClock(_) => {
+                for node in &testbed.fleet.nodes {
+                    clock::install(node, AGENT)?;
+                }
+            }
+            Fault::StaleCopy => {
+                return Ok(Prepared::StaleCopy(Box::new(StaleCopy::boot(testbed)?)));
+            }
+            Fault::OrdersMangled => {
+                return Ok(Prepared::Relay(Box::new(Relay::between(testbed)?)));
+            }
+            Fault::CoordinatorKilled
+            | Fault::CoordinatorPoweredOff
+            | Fault::AgentKilled
+            | Fault::HostPoweredOff
+            | Fault::SubjectCutOff
+            | Fault::SubjectIncomingDropped
+            | Fault::LeaderCutOff
+            | Fault::LeaderIncomingDropped
+            | Fault::CoordinatorCutOff
+            | Fault::CoordinatorOutgoingDropped
+            | Fault::FollowerPaused
+            | Fault::FollowerSlow
+            | Fault::CoordinatorDiskFull
+            | Fault::AgentDiskFull
+            | Fault::StoreDamaged
+            | Fault::StoreCutShort
+            | Fault::LeaderWithoutPeers
+            | Fault::NoSpace
+            | Fault::IdentityExpired => {}
+        }
+        Ok(Prepared::Nothing)
+    }
+
+    /// Injects the fault. Returns when a temporary fault is over, or immediately for a lasting one.
+    pub fn inject(self, testbed: &Testbed, subject: &Host, prepared: Prepared) -> Result<Cleanup> {
+        let coordinator = &testbed.fleet.coordinator;
+        let done = |result: Result<()>| result.map(|()| Cleanup::nothing());
+        match self {
+            Fault::CoordinatorKilled => done(kill(coordinator, COORDINATOR)),
+            Fault::CoordinatorPoweredOff => done(power_cycle(coordinator)),
+            Fault::AgentKilled => done(kill_agent(subject)),
+            Fault::HostPoweredOff => done(power_cycle(subject)),
+            Fault::SubjectCutOff => done(disconnect(subject)),
+            Fault::SubjectIncomingDropped => done(drop_incoming(testbed, subject)),
+            Fault::LeaderCutOff => done(disconnect(testbed.leader()?)),
+            Fault::LeaderIncomingDropped => done(drop_incoming(testbed, testbed.leader()?)),
+            Fault::CoordinatorCutOff => done(disconnect(coordinator)),
+            Fault::CoordinatorOutgoingDropped => done(drop_outgoing(testbed, coordinator)),
+            Fault::FollowerPaused => done(paused(testbed.follower()?)),
+            Fault::FollowerSlow => slow(testbed.follower()?),
+            Fault::CoordinatorDiskFull => done(disks::full_of_coordinator(coordinator)),
+            Fault::AgentDiskFull => done(disks::full_of_agent(subject)),
+            Fault::StoreDamaged => disks::damage_store(coordinator),
+            Fault::StoreCutShort => disks::cut_store_short(coordinator),
+            Fault::LeaderWithoutPeers => done(without_peers(testbed, testbed.leader()?)),
+            Fault::NoSpace => done(no_space(testbed)),
+            Fault::IdentityExpired => expired::inject(testbed, subject),
+            Fault::CoordinatorClock(shift) => done(clock::wrong(coordinator, shift)),
+            Fault::SubjectClock(shift) => done(clock::wrong(subject, shift)),
+            Fault::CoordinatorKilledAtSyncs
+            | Fault::CoordinatorKilledInWrites
+            | Fault::AgentKilledAtSyncs
+            | Fault::StaleCopy
+            | Fault::OrdersMangled => prepared.inject(testbed),
+        }
+    }
+}
+
+/// The result of [`Fault::prepare`].
+pub enum Prepared {
+    Nothing,
+    Begun(Cleanup),
+    StaleCopy(Box<StaleCopy>),
+    Relay(Box<Relay>),
+}
+
+impl Prepared {
+    fn inject(self, testbed: &Testbed) -> Result<Cleanup> {
+        match self {
+            Prepared::Nothing => Ok(Cleanup::nothing()),
+            Prepared::Begun(after) => Ok(after),
+            Prepared::StaleCopy(stale_copy) => stale_copy.start(testbed),
+            Prepared::Relay(relay) => Ok(Cleanup::lasting(move |testbed| relay.finish(testbed))),
+        }
+    }
+}
+
+type Finish = Box<dyn FnOnce(&Testbed) -> Result<String>>;
+
+/// The cleanup after the operation, such as restoring a daemon's command line. It returns the note for the table.
+pub struct Cleanup {
+    lasts: bool,
+    finish: Finish,
+}
+
+impl Cleanup {
+    pub fn nothing() -> Self {
+        Cleanup::new(|_| Ok(String::new()))
+    }
+
+    pub fn new(finish: impl FnOnce(&Testbed) -> Result<String> + 'static) -> Self {
+        Cleanup {
+            lasts: false,
+            finish: Box::new(finish),
+        }
+    }
+
+    /// For a fault that lasts for the whole operation, which then gets more time.
+    pub fn lasting(finish: impl FnOnce(&Testbed) -> Result<String> + 'static) -> Self {
+        Cleanup {
+            lasts: true,
+            ..Cleanup::new(finish)
+        }
+    }
+
+    pub fn lasts(&self) -> bool {
+        self.lasts
+    }
+
+    pub fn finish(self, testbed: &Testbed) -> Result<String> {
+        (self.finish)(testbed)
+    }
+}
+
+pub fn kill(host: &Host, unit: &str) -> Result<()> {
+    host.ok(["systemctl", "kill", "--signal", "KILL", unit])
+        .map(drop)
+}
+
+/// Also kills the agent's orders, which run in their own units.
+fn kill_agent(host: &Host) -> Result<()> {
+    host.ok(["pkill", "--signal", "KILL", "--exact", "quorate-agent"])
+        .map(drop)
+}
+
+fn power_cycle(host: &Host) -> Result<()> {
+    host.power_cut()?;
+    sleep(OUTAGE);
+    host.boot()
+}
+
+fn disconnect(host: &Host) -> Result<()> {
+    host.cut()?;
+    sleep(OUTAGE);
+    host.heal()
+}
+
+/// Drops incoming traffic only.
+fn drop_incoming(testbed: &Testbed, host: &Host) -> Result<()> {
+    let others = testbed.others(host);
+    others.iter().try_for_each(|it| it.cut_towards(host))?;
+    sleep(OUTAGE);
+    others.iter().try_for_each(|it| it.heal_towards(host))
+}
+
+/// Drops outgoing traffic only.
+fn drop_outgoing(testbed: &Testbed, host: &Host) -> Result<()> {
+    let others = testbed.others(host);
+    others.iter().try_for_each(|it| host.cut_towards(it))?;
+    sleep(OUTAGE);
+    others.iter().try_for_each(|it| host.heal_towards(it))
+}
+
+fn without_peers(testbed: &Testbed, host: &Host) -> Result<()> {
+    let peers = MEMBERS.into_iter().chain([JOINER, SUCCESSOR]);
+    let peers = peers.filter(|it| *it != host.name());
+    let peers: Vec<&Host> = peers
+        .map(|it| testbed.fleet.node(it))
+        .collect::<Result<_>>()?;
+    peers.iter().try_for_each(|it| host.cut_from(it))?;
+    sleep(OUTAGE);
+    peers.iter().try_for_each(|it| host.heal_from(it))
+}
+
+fn no_space(testbed: &Testbed) -> Result<()> {
+    eventually(SERVES, "a member to be out of space", || {
+        let member = testbed.leader()?;
+        etcd::run_out_of_space(member).map(Some)
+    })?;
+    sleep(OUTAGE);
+    // That member may have been removed meanwhile.
+    let stays = testbed.fleet.node(MEMBERS[0])?;
+    eventually(SERVES, "the alarm to be disarmed", || {
+        etcd::etcdctl(stays, None, &["alarm", "disarm"]).map(|_| Some(()))
+    })
+}
+
+fn paused(host: &Host) -> Result<()> {
+    host.pause()?;
+    sleep(OUTAGE);
+    host.resume()
+}
+
+fn slow(host: &Host) -> Result<Cleanup> {
+    let mut slowing = host.spawn(["sh", "-c", SLOW])?;
+    let host = host.clone();
+    Ok(Cleanup::lasting(move |_| {
+        slowing.kill()?;
+        host.run(["sh", "-c", RESUME_ETCD])?;
+        Ok(format!("{host} was slow"))
+    }))
+}
