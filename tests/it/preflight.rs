@@ -1,4 +1,4 @@
-//! What is wrong with machines is told for all of them at once, and nothing is touched before it is put right.
+//! Preflight reports the problems of all machines at once, and changes nothing until they are fixed.
 
 use crate::faults::{begin, finish};
 use crate::formation::{FORM, held_voters};
@@ -8,53 +8,57 @@ use quorate_tests::product::Fleet;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
-/// Takes a port, and nothing else.
+/// Occupies a port.
 const LISTEN: &str =
     "my $port = IO::Socket::INET->new(LocalPort => shift, Listen => 5) or die; sleep";
 
-/// Applies in vain. Returns what was said.
+/// Runs an `apply` that must fail, and returns its output.
 fn refused(fleet: &Fleet, text: &str) -> Result<String> {
     let output = fleet.try_apply(text, FORM)?;
-    let said = format!("{}{}", output.stdout, output.stderr);
-    ensure!(output.status == 1, "ended with {}: {said}", output.status);
-    Ok(said)
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    ensure!(
+        output.status == 1,
+        "ended with {}: {printed}",
+        output.status
+    );
+    Ok(printed)
 }
 
-fn tells(said: &str, all: &[&str]) -> Result<()> {
+fn ensure_contains(printed: &str, all: &[&str]) -> Result<()> {
     for words in all {
-        ensure!(said.contains(words), "no {words:?} in: {said}");
+        ensure!(printed.contains(words), "no {words:?} in: {printed}");
     }
     Ok(())
 }
 
-/// On fresh machines n1 to n3 and lb, which this file is for.
-pub fn all_is_told_and_nothing_touched(fleet: &Fleet, text: &str) -> Result<()> {
+/// Requires fresh machines n1 to n3 and lb, and a cluster file for them.
+pub fn reports_all_and_changes_nothing(fleet: &Fleet, text: &str) -> Result<()> {
     let taken = [(fleet.node("n3")?, "2380"), (fleet.node("lb")?, "8080")];
     let listen = ["perl", "-MIO::Socket::INET", "-e", LISTEN];
     let mut busy = Vec::new();
     for (host, port) in &taken {
         busy.push(host.spawn(listen.into_iter().chain([*port]))?);
     }
-    // Machines that have passed are not examined again.
-    listened(&taken, true)?;
-    let said = refused(fleet, text)?;
-    tells(
-        &said,
+    // Wait until the ports are taken, because a machine that has passed preflight is not checked again.
+    wait_listening(&taken, true)?;
+    let printed = refused(fleet, text)?;
+    ensure_contains(
+        &printed,
         &[
             "port 2380 (etcd peers) is in use by perl",
             "port 8080 (load balancer, statistics) is in use by perl",
         ],
     )?;
     for host in &fleet.nodes {
-        let looks = "test -e /usr/bin/etcd || test -e /usr/sbin/haproxy";
-        let installed = host.run(["sh", "-c", looks])?;
-        ensure!(!installed.success(), "{host} was touched: {installed:?}");
+        let script = "test -e /usr/bin/etcd || test -e /usr/sbin/haproxy";
+        let installed = host.run(["sh", "-c", script])?;
+        ensure!(!installed.success(), "{host} was changed: {installed:?}");
     }
     busy.iter_mut().try_for_each(|it| it.kill())?;
-    listened(&taken, false)
+    wait_listening(&taken, false)
 }
 
-fn listened(ports: &[(&Host, &str)], wanted: bool) -> Result<()> {
+fn wait_listening(ports: &[(&Host, &str)], wanted: bool) -> Result<()> {
     for (host, port) in ports {
         let what = format!("port {port} of {host} to be in use: {wanted}");
         eventually(SOON, &what, || {
@@ -65,17 +69,21 @@ fn listened(ports: &[(&Host, &str)], wanted: bool) -> Result<()> {
     Ok(())
 }
 
-/// By writing where the agent itself may not.
+/// The measurement writes to a directory in which the agent itself may not write.
 pub fn disks_are_measured(fleet: &Fleet) -> Result<()> {
-    let said = fleet.quorate_output(&["check", "prod", "-o", "json"], SOON)?;
-    tells(&said.stdout, &["EtcdDiskLatency", "fdatasync takes"])?;
-    ensure!(!said.stdout.contains("cannot measure"), "{}", said.stdout);
+    let printed = fleet.quorate_output(&["check", "prod", "-o", "json"], SOON)?;
+    ensure_contains(&printed.stdout, &["EtcdDiskLatency", "fdatasync takes"])?;
+    ensure!(
+        !printed.stdout.contains("cannot measure"),
+        "{}",
+        printed.stdout
+    );
     Ok(())
 }
 
-/// With this file n4 and n5 are to join `members`, which do not reach n4. It is told who does not, and once they do nobody has to apply
-/// again.
-pub fn newcomers_let_members_in(fleet: &Fleet, text: &str, members: &[&str]) -> Result<()> {
+/// `text` adds n4 and n5 to `members`, which cannot reach n4. The operation names those members, and continues without
+/// another `apply` once they can.
+pub fn blocked_peer_port_is_reported(fleet: &Fleet, text: &str, members: &[&str]) -> Result<()> {
     let n4 = fleet.node("n4")?;
     n4.ok(["nft", "add table inet own"])?;
     n4.ok([
@@ -87,10 +95,10 @@ pub fn newcomers_let_members_in(fleet: &Fleet, text: &str, members: &[&str]) -> 
     let words = ["quorate", "operation", "watch", &operation, "--verbose"];
     let watch = fleet.coordinator.spawn(words)?;
     let address = n4.ip();
-    eventually(SOON, "members to be named that do not reach n4", || {
-        let said = watch.said()?;
+    eventually(SOON, "the members that cannot reach n4 to be named", || {
+        let printed = watch.printed()?;
         for member in members {
-            tells(&said, &[&format!("from {member}, {address}:2380")])?;
+            ensure_contains(&printed, &[&format!("from {member}, {address}:2380")])?;
         }
         Ok(Some(()))
     })?;

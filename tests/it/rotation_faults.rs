@@ -1,4 +1,5 @@
-//! Rotations that are taken back, that miss a member, and whose coordinator and agents die.
+//! Rotations that are rolled back, that run while a member is down, and during which the coordinator and agents are
+//! killed.
 
 use crate::certificates;
 use crate::formation::{FORM, fleet_alone};
@@ -7,31 +8,31 @@ use crate::rotation::{
 };
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::load::{Access, Load, Target, unharmed};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
 use quorate_tests::product::{Fleet, endpoint, etcd};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// Health checks of a load balancer, and a daemon's return.
+/// Time for a load balancer's health checks, or for a daemon to restart.
 const BACK: Duration = Duration::from_secs(90);
-/// Longer than a load balancer takes to leave out a member that fails its checks, so that none of an election shows later.
+/// Longer than a load balancer takes to mark a backend down, so that an election has no delayed effect.
 const STEADY: Duration = Duration::from_secs(5);
 
 /// Three members, formed behind the first of two load balancers.
-pub struct Scene {
+pub struct Fixture {
     pub fleet: Fleet,
     pub access: Access,
     pub one: Target,
     pub two: Target,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Result<Self> {
         let fleet = fleet_alone(&["n1", "n2", "n3", "lb1", "lb2"])?;
         let (one, two) = (balancer(&fleet, "lb1")?, balancer(&fleet, "lb2")?);
         fleet.apply(&behind(&fleet, &one)?, FORM)?;
         let access = Access::etcd(&fleet, CLUSTER)?;
-        Ok(Scene {
+        Ok(Fixture {
             fleet,
             access,
             one,
@@ -47,39 +48,39 @@ impl Scene {
         )
     }
 
-    /// All in line with `now`, nothing left of `gone`.
+    /// Waits until all endpoint references point to `now`, and checks that no certificate keeps `gone`.
     fn settled(&self, now: &Target, gone: &Target) -> Result<()> {
-        endpoint::wait_in_line(&self.fleet, CLUSTER, now)?;
+        endpoint::wait_converged(&self.fleet, CLUSTER, now)?;
         names(&self.fleet, &self.access, now, gone)
     }
 }
 
-/// One cluster, formed once.
+/// All cases share one cluster.
 #[test]
 #[ignore = "runs in tests/run full"]
-fn an_endpoint_moves_whatever_happens_and_certificates_change() -> Result<()> {
-    let scene = Scene::new()?;
-    whatever_happens(&scene)?;
-    certificates::change_while_clients_call(&scene.fleet, &scene.access, &scene.one)
+fn rotation_survives_faults_and_certificates_change_under_load() -> Result<()> {
+    let fixture = Fixture::new()?;
+    survives_faults(&fixture)?;
+    certificates::change_under_load(&fixture.fleet, &fixture.access, &fixture.one)
         .context("certificates")
 }
 
-/// Each begins at the first load balancer, and ends there.
-pub fn whatever_happens(scene: &Scene) -> Result<()> {
-    rolled_back_from_every_stage(scene).context("rolling back")?;
-    both_die_in_every_stage(scene).context("deaths")?;
-    members_are_off(scene).context("a member that is off")
+/// Each case starts and ends with the endpoint on the first load balancer.
+pub fn survives_faults(fixture: &Fixture) -> Result<()> {
+    rolled_back_from_every_stage(fixture).context("rolling back")?;
+    both_die_in_every_stage(fixture).context("crashes")?;
+    members_are_off(fixture).context("a member that is off")
 }
 
-fn rolled_back_from_every_stage(scene: &Scene) -> Result<()> {
-    let (fleet, one, two) = (&scene.fleet, &scene.one, &scene.two);
-    let load = scene.load(one)?;
+fn rolled_back_from_every_stage(fixture: &Fixture) -> Result<()> {
+    let (fleet, one, two) = (&fixture.fleet, &fixture.one, &fixture.two);
+    let load = fixture.load(one)?;
     for stage in ["accept", "switch", "soak"] {
         endpoint::begin(fleet, CLUSTER, two, endpoint::HELD)?;
         let seen = endpoint::reached(fleet, CLUSTER, stage)?;
         let moved = seen != "accept";
         if moved {
-            // Some clients call the new address already, and move back only once they can.
+            // Some clients already use the new address, and move back only after the rollback.
             load.through(two)?;
             load.answered(SOME, ANSWERED)?;
         }
@@ -92,18 +93,20 @@ fn rolled_back_from_every_stage(scene: &Scene) -> Result<()> {
         if soaks {
             endpoint::change(fleet, CLUSTER, &["drop"])?;
         }
-        scene
+        fixture
             .settled(one, two)
             .with_context(|| format!("after a rollback from {seen}"))?;
         load.answered(SOME, ANSWERED)?;
-        unharmed(&load.counts(), SOME).with_context(|| format!("rolling back from {seen}"))?;
+        ensure_no_failures(&load.counts(), SOME)
+            .with_context(|| format!("rolling back from {seen}"))?;
     }
     let counts = load.finish()?;
     println!("{counts}");
-    unharmed(&counts, SOME)
+    ensure_no_failures(&counts, SOME)
 }
 
-/// Off, the others have a leader again, and load balancers send everything to these: while they elected one, they were left out too.
+/// Cuts the host's power. Waits until the other members have a leader and the load balancers forward to all of them
+/// again, because they fail health checks during the election.
 fn power_off(fleet: &Fleet, host: &Host) -> Result<()> {
     host.power_cut()?;
     let mut others: Vec<&str> = MEMBERS.into_iter().filter(|m| *m != host.name()).collect();
@@ -115,24 +118,28 @@ fn power_off(fleet: &Fleet, host: &Host) -> Result<()> {
         })?;
     }
     let mut since = None;
-    eventually(BACK, &format!("only {others:?} to be called"), || {
-        if let Err(error) = called(fleet, &others) {
-            since = None;
-            return Err(error);
-        }
-        let steady = since.get_or_insert_with(Instant::now).elapsed() >= STEADY;
-        Ok(steady.then_some(()))
-    })
+    eventually(
+        BACK,
+        &format!("only {others:?} to be up in the load balancers"),
+        || {
+            if let Err(error) = ensure_backends(fleet, &others) {
+                since = None;
+                return Err(error);
+            }
+            let steady = since.get_or_insert_with(Instant::now).elapsed() >= STEADY;
+            Ok(steady.then_some(()))
+        },
+    )
 }
 
-fn called(fleet: &Fleet, members: &[&str]) -> Result<()> {
+fn ensure_backends(fleet: &Fleet, members: &[&str]) -> Result<()> {
     let status = fleet.status(CLUSTER)?;
     let balancers = status["load_balancers"].as_array().context("none")?;
     let serves = |balancer: &&Value| {
         let backends = balancer["backends"].as_array();
         backends.is_some_and(|all| all.iter().any(|one| one["frontend"] == "api"))
     };
-    // One that the endpoint has left serves nothing any more.
+    // A load balancer that no longer has the endpoint has no API frontend.
     let serving: Vec<&Value> = balancers.iter().filter(serves).collect();
     ensure!(!serving.is_empty(), "{balancers:?}");
     for balancer in serving {
@@ -148,7 +155,7 @@ fn called(fleet: &Fleet, members: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The rotation has come as far as it can without this node, and says so.
+/// Waits until the rotation reports that it is blocked by this node.
 fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
     eventually(BACK, &format!("the drop to wait for {host}"), || {
         let rotation = endpoint::show(fleet, CLUSTER)?["rotation"].take();
@@ -165,14 +172,14 @@ fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
     })
 }
 
-/// A member that is off holds up the drop, and nothing else.
-fn members_are_off(scene: &Scene) -> Result<()> {
-    let (fleet, one, two) = (&scene.fleet, &scene.one, &scene.two);
+/// A member that is down blocks only the drop stage.
+fn members_are_off(fixture: &Fixture) -> Result<()> {
+    let (fleet, one, two) = (&fixture.fleet, &fixture.one, &fixture.two);
     let (n2, n3) = (fleet.node("n2")?, fleet.node("n3")?);
 
-    // The operator's word: not waited for, brought along when it is back.
+    // With --without-absent the rotation finishes, and the member is updated when it returns.
     power_off(fleet, n3)?;
-    let load = scene.load(one)?;
+    let load = fixture.load(one)?;
     let operation = endpoint::begin(fleet, CLUSTER, two, "1s")?;
     move_clients(fleet, &load, one, two)?;
     held_up_by(fleet, n3)?;
@@ -180,22 +187,22 @@ fn members_are_off(scene: &Scene) -> Result<()> {
     endpoint::finish(fleet, &operation)?;
     n3.boot()?;
     fleet.wait_health(CLUSTER, "healthy", BACK)?;
-    scene.settled(two, one).context("after n3 came back")?;
-    unharmed(&load.finish()?, SOME)?;
+    fixture.settled(two, one).context("after n3 came back")?;
+    ensure_no_failures(&load.finish()?, SOME)?;
 
-    // Without it: the drop goes on by itself once the member is back.
+    // Without the flag, the drop continues automatically once the member returns.
     power_off(fleet, n2)?;
-    let load = scene.load(two)?;
+    let load = fixture.load(two)?;
     let operation = endpoint::begin(fleet, CLUSTER, one, "1s")?;
     move_clients(fleet, &load, two, one)?;
     held_up_by(fleet, n2)?;
     n2.boot()?;
     endpoint::finish(fleet, &operation)?;
     fleet.wait_health(CLUSTER, "healthy", BACK)?;
-    scene.settled(one, two).context("after n2 came back")?;
+    fixture.settled(one, two).context("after n2 came back")?;
     let counts = load.finish()?;
     println!("{counts}");
-    unharmed(&counts, SOME)
+    ensure_no_failures(&counts, SOME)
 }
 
 pub fn kill(host: &Host, unit: &str) -> Result<()> {
@@ -208,17 +215,17 @@ pub fn kill_agents(fleet: &Fleet) -> Result<()> {
     run.try_for_each(|host| kill(host, "quorate-agent.service"))
 }
 
-/// The coordinator and all agents die by turns, so that after two moves each has died in every stage. Agents whose coordinator dies again
-/// and again come back later each time, up to ten seconds.
-fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
-    let fleet = &scene.fleet;
+/// The coordinator and all agents are killed in turn, so that after two rotations each was killed in every stage.
+/// Agents back off for up to ten seconds when the coordinator dies repeatedly.
+fn both_die_in_every_stage(fixture: &Fixture) -> Result<()> {
+    let fleet = &fixture.fleet;
     let victims: [(&str, &dyn Fn() -> Result<()>); 2] = [
         ("coordinator", &|| {
             kill(&fleet.coordinator, "quorate-coordinator.service")
         }),
         ("agents", &|| kill_agents(fleet)),
     ];
-    let (mut from, mut to) = (&scene.one, &scene.two);
+    let (mut from, mut to) = (&fixture.one, &fixture.two);
     for first in 0..victims.len() {
         let one_dies = |turn: usize, stage: &str| -> Result<()> {
             let (victim, kill) = victims[(first + turn) % victims.len()];
@@ -226,7 +233,7 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             println!("killed: {victim} in {stage}");
             Ok(())
         };
-        let load = scene.load(from)?;
+        let load = fixture.load(from)?;
         let operation = endpoint::begin(fleet, CLUSTER, to, endpoint::HELD)?;
         for (turn, stage) in ["accept", "switch", "soak"].into_iter().enumerate() {
             let seen = endpoint::reached(fleet, CLUSTER, stage)?;
@@ -236,7 +243,7 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             one_dies(turn, &seen)?;
         }
         leave(&load, from)?;
-        // Its answer may be lost with the coordinator; the word itself is not.
+        // The reply may be lost when the coordinator is killed, but the request is persisted.
         let background = [
             "quorate",
             "endpoint",
@@ -246,7 +253,7 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             "--yes",
             "--no-wait",
         ];
-        let dropped = eventually(BACK, "the drop to be taken", || {
+        let dropped = eventually(BACK, "the drop to be accepted", || {
             fleet.coordinator.ok(background).map(Some)
         });
         dropped?;
@@ -255,12 +262,12 @@ fn both_die_in_every_stage(scene: &Scene) -> Result<()> {
             fleet.quorate(&["nodes"]).map(Some)
         })?;
         endpoint::finish(fleet, &operation)?;
-        scene
+        fixture
             .settled(to, from)
-            .with_context(|| format!("after deaths on the way to {to}"))?;
+            .with_context(|| format!("after crashes during the rotation to {to}"))?;
         let counts = load.finish()?;
         println!("{from} -> {to}: {counts}");
-        unharmed(&counts, SOME)?;
+        ensure_no_failures(&counts, SOME)?;
         (from, to) = (to, from);
     }
     let voters = etcd::voters(fleet.node("n1")?)?;

@@ -1,12 +1,10 @@
-//! `tests/run bench`: how long three control planes take, with the plain tools and with quorate, on the same hosts in one run.
+//! `tests/run bench`: how long it takes to form three control planes with the plain tools and with quorate, on the same
+//! hosts in one run.
 //!
-//! - [`bed`]: the hosts, with everything installed, and how they become fresh again; [`product`]: quorate's way;
-//!   [`plain_etcd`], [`plain_kubeadm`]: the tools' own way; [`report`]: the table and the file.
-//! - [`endpoint`]: `tests/run bench endpoint`, how long moving the endpoint takes; [`fleet`]: `tests/run bench fleet`, what thousands of
-//!   agents cost; [`soak`]: `tests/run bench soak`, whether anything grows; [`agent`]: `tests/run bench agent`, what one costs its host.
+//! The other benchmarks measure an endpoint rotation ([`endpoint`]), the cost of thousands of agents ([`fleet`]),
+//! resource leaks ([`soak`]) and the cost of one agent on its host ([`agent`]).
 
 pub mod agent;
-mod bed;
 pub mod endpoint;
 mod etcd_pki;
 pub mod fleet;
@@ -16,56 +14,58 @@ mod product;
 mod rejections;
 mod report;
 pub mod soak;
+mod testbed;
 
 use crate::kit;
-use anyhow::{Result, ensure};
-use bed::{Bed, Plain};
+use anyhow::{Context, Result, ensure};
 use plain_etcd::PlainEtcd;
 use plain_kubeadm::PlainKubeadm;
-use report::{Figure, Report, Way};
-use std::path::PathBuf;
+use report::{Figure, Method, Report};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use testbed::{Plain, Testbed};
 
-/// Who is founded first and who joins: more do not fit a small machine with real Kubernetes.
+/// The first node bootstraps the cluster. More nodes do not fit on a small machine with Kubernetes.
 pub const NODES: [&str; 3] = ["n1", "n2", "n3"];
 pub const CLUSTER: &str = "bench";
 
 pub struct Options {
     pub rounds: u32,
-    /// Where the JSON goes.
+    /// The JSON output file.
     pub out: Option<PathBuf>,
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    ensure!(options.rounds > 0, "--rounds: at least one");
+    ensure!(options.rounds > 0, "--rounds must be at least 1");
     let out = options
         .out
         .clone()
         .unwrap_or_else(|| default_out("forming.json"));
     let folder = kit::given()?;
     println!("installing everything on all hosts (not timed)");
-    let (bed, plain, mut report): (Bed, Box<dyn Plain>, Report) = match &folder {
+    let (testbed, plain, mut report): (Testbed, Box<dyn Plain>, Report) = match &folder {
         Some(folder) => {
-            let bed = Bed::kubeadm()?;
-            let plain = PlainKubeadm::new(&bed, folder)?;
+            let testbed = Testbed::kubeadm()?;
+            let plain = PlainKubeadm::new(&testbed, folder)?;
             let version = kit::version(folder)?;
             let report = Report::new("kubeadm", &version, plain_kubeadm::NOT_COMPARABLE);
-            (bed, Box::new(plain), report)
+            (testbed, Box::new(plain), report)
         }
         None => {
-            let bed = Bed::etcd()?;
-            let plain = PlainEtcd::new(&bed)?;
+            let testbed = Testbed::etcd()?;
+            let plain = PlainEtcd::new(&testbed)?;
             let version = plain.version()?;
             let report = Report::new("etcd", &version, plain_etcd::NOT_COMPARABLE);
-            (bed, Box::new(plain), report)
+            (testbed, Box::new(plain), report)
         }
     };
     for round in 0..options.rounds {
-        // Another one begins each round, so that a machine that warms up or tires favours none.
-        for way in Way::beginning_with(round as usize) {
-            bed.wipe(plain.as_ref())?;
-            let figure = measure(&bed, plain.as_ref(), way)?;
-            println!("round {}: {way}: {figure}", round + 1);
-            report.add(way, figure);
+        // Rotate the order in each round, so that a machine that speeds up or slows down favours no method.
+        for method in Method::beginning_with(round as usize) {
+            testbed.wipe(plain.as_ref())?;
+            let figure = measure(&testbed, plain.as_ref(), method)?;
+            println!("round {}: {method}: {figure}", round + 1);
+            report.add(method, figure);
         }
     }
     println!("\n{report}");
@@ -74,13 +74,13 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn measure(bed: &Bed, plain: &dyn Plain, way: Way) -> Result<Figure> {
-    match way {
-        Way::Serial => plain.serial(),
-        Way::AtOnce => plain.at_once(),
-        Way::Quorate => {
-            bed.start_product()?;
-            product::form(bed, plain)
+fn measure(testbed: &Testbed, plain: &dyn Plain, method: Method) -> Result<Figure> {
+    match method {
+        Method::Serial => plain.serial(),
+        Method::AtOnce => plain.at_once(),
+        Method::Quorate => {
+            testbed.start_product()?;
+            product::form(testbed, plain)
         }
     }
 }
@@ -88,4 +88,17 @@ fn measure(bed: &Bed, plain: &dyn Plain, way: Way) -> Result<Figure> {
 fn default_out(name: &str) -> PathBuf {
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     PathBuf::from(target).join("bench").join(name)
+}
+
+fn write_json(path: &Path, document: &impl serde::Serialize) -> Result<()> {
+    if let Some(folder) = path.parent() {
+        std::fs::create_dir_all(folder)?;
+    }
+    let text = serde_json::to_string_pretty(document)? + "\n";
+    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Seconds, rounded to milliseconds.
+fn seconds(duration: Duration) -> f64 {
+    (duration.as_secs_f64() * 1000.0).round() / 1000.0
 }

@@ -1,4 +1,4 @@
-//! What is read from certificates, and what is shown of them.
+//! Reading names and identities from certificates, and redacting keys in Debug output.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -6,13 +6,6 @@ mod common;
 use common::*;
 use quorate_pki::{Authority, Identity, KeyRequest, Leaf, Name, inspect_pem};
 use rcgen::{CertificateParams, KeyPair, SanType};
-
-fn names(texts: &[&str]) -> Vec<Name> {
-    texts
-        .iter()
-        .map(|text| Name::parse(text).unwrap())
-        .collect()
-}
 
 #[test]
 fn names_are_compared_exactly() {
@@ -78,7 +71,7 @@ fn debug_output_hides_keys() {
 }
 
 #[test]
-fn authorities_can_be_shared_between_threads() {
+fn cas_can_be_shared_between_threads() {
     fn shared<T: Send + Sync + 'static>() {}
     shared::<Authority>();
     shared::<quorate_pki::Hot<Authority>>();

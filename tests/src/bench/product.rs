@@ -1,7 +1,7 @@
-//! quorate's way: `quorate apply --yes`, and what it says while it runs.
+//! Forms a cluster with `quorate apply --yes`, and times its progress events.
 
-use super::bed::{Bed, Plain};
 use super::report::Figure;
+use super::testbed::{Plain, Testbed};
 use crate::lab::eventually;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -10,11 +10,11 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 const USABLE: Duration = Duration::from_secs(120);
-/// The phases of a node in which nothing of the cluster is made yet.
+/// The phases in which a node has not yet created anything of the cluster.
 const BEFORE: [&str; 3] = ["waiting", "preflight", "install"];
 
-pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
-    let path = bed.fleet.write_file("bench.yaml", &bed.text)?;
+pub fn form(testbed: &Testbed, plain: &dyn Plain) -> Result<Figure> {
+    let path = testbed.fleet.write_file("bench.yaml", &testbed.text)?;
     let words = [
         "quorate",
         "apply",
@@ -24,13 +24,13 @@ pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
         "--progress",
         "json",
     ];
-    let mut command = bed.fleet.coordinator.command(words)?;
+    let mut command = testbed.fleet.coordinator.command(words)?;
     command.arg("--quiet");
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let begun = Instant::now();
     let mut child = command.spawn().context("cannot run quorate")?;
     let stdout = child.stdout.take().context("no standard output")?;
-    // Read as it comes: when a line was said is what is measured.
+    // Read the output as it arrives, because the time of each line is measured.
     let mut checks_done = None;
     for line in BufReader::new(stdout).lines() {
         let event: Value = serde_json::from_str(&line?).unwrap_or_default();
@@ -43,13 +43,13 @@ pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
     ensure!(
         status.success(),
         "quorate apply ended with {status}\n{}",
-        bed.fleet.journals()
+        testbed.fleet.journals()
     );
     eventually(USABLE, "the cluster to be usable", || {
         Ok(plain.usable()?.then_some(()))
     })?;
     let usable = begun.elapsed();
-    let operations = bed.fleet.json(&["operation", "list"])?;
+    let operations = testbed.fleet.json(&["operation", "list"])?;
     let operation = &operations["operations"][0];
     let number = |key: &str| {
         let value = &operation[key];
@@ -68,7 +68,7 @@ pub fn form(bed: &Bed, plain: &dyn Plain) -> Result<Figure> {
     })
 }
 
-/// A node makes a part of the cluster.
+/// Whether any node is past preflight and installation.
 fn beyond_checks(event: &Value) -> bool {
     event["nodes"].as_array().is_some_and(|nodes| {
         nodes
@@ -84,7 +84,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_first_node_that_makes_something_ends_the_checks() {
+    fn the_checks_end_when_the_first_node_is_past_install() {
         let event = |phases: [&str; 2]| json!({"nodes": phases.map(|phase| json!({"node": "n", "phase": phase}))});
         assert!(!beyond_checks(&Value::Null));
         assert!(!beyond_checks(&event(["waiting", "preflight"])));

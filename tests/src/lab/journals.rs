@@ -1,4 +1,4 @@
-//! What the hosts of a failed test had to say.
+//! Saves the hosts' journals for diagnosing a failed test.
 
 use std::fs;
 use std::thread;
@@ -6,17 +6,17 @@ use std::thread;
 use anyhow::Result;
 
 use super::host::Host;
+use super::layout::Layout;
 use super::machine;
-use super::place::Place;
 
-/// Keeps each host's journal when its disk goes, in a folder named after the test.
-pub(super) fn save(place: &Place, hosts: &[Host]) -> Result<()> {
+/// Saves each host's journal in a directory named after the test, before the disks are deleted.
+pub(super) fn save(layout: &Layout, hosts: &[Host]) -> Result<()> {
     if hosts.is_empty() {
         return Ok(());
     }
     let thread = thread::current();
     // cargo names the thread of a test after the test.
-    let dir = place.journals_dir(thread.name().unwrap_or("main"));
+    let dir = layout.journals_dir(thread.name().unwrap_or("main"));
     if dir.exists() {
         fs::remove_dir_all(&dir)?;
     }
@@ -27,7 +27,7 @@ pub(super) fn save(place: &Place, hosts: &[Host]) -> Result<()> {
             host.disk().join("var/log/journal").display()
         );
         let text = machine::run("journalctl", [&logs, "--no-pager", "--lines=5000"]);
-        // A host that never came up has none; its console was part of the error then.
+        // A host that never booted has no journal. Its console output was part of the boot error.
         let text = text.unwrap_or_else(|error| format!("{error:#}"));
         fs::write(dir.join(format!("{host}.journal")), text)?;
     }

@@ -1,4 +1,4 @@
-//! What a lab holds, on disk, so that another process can find the hosts of this one.
+//! The lab's hosts and aliases, stored on disk so that other processes can find them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::layout::{Layout, check_name};
 use super::network;
-use super::place::{Place, check_name};
 
 const FIRST_FREE: u8 = 11;
 
@@ -20,18 +20,18 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn load(place: &Place) -> Result<Self> {
-        let file = place.record_file();
+    pub(super) fn load(layout: &Layout) -> Result<Self> {
+        let file = layout.record_file();
         match fs::read(&file) {
             Ok(bytes) => serde_json::from_slice(&bytes)
-                .with_context(|| format!("cannot understand {}", file.display())),
+                .with_context(|| format!("cannot parse {}", file.display())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error).with_context(|| format!("cannot read {}", file.display())),
         }
     }
 
-    pub(super) fn save(&self, place: &Place) -> Result<()> {
-        let file = place.record_file();
+    pub(super) fn save(&self, layout: &Layout) -> Result<()> {
+        let file = layout.record_file();
         let unfinished = file.with_extension("unfinished");
         fs::write(&unfinished, serde_json::to_vec_pretty(self)?)?;
         fs::rename(&unfinished, &file).with_context(|| format!("cannot write {}", file.display()))

@@ -1,4 +1,4 @@
-//! What hosts need of their lab.
+//! The state that a lab shares with its hosts.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -7,23 +7,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::Result;
 
 use super::host::Host;
+use super::layout::Layout;
 use super::names;
-use super::place::Place;
 use super::record::Record;
 
-/// What hosts need of their lab.
 pub(super) struct Shared {
-    pub place: Place,
+    pub layout: Layout,
     pub base: PathBuf,
     record: Mutex<Record>,
     shares: Mutex<Vec<(PathBuf, PathBuf)>>,
 }
 
 impl Shared {
-    pub(super) fn new(place: Place, base: PathBuf) -> Result<Self> {
-        let record = Mutex::new(Record::load(&place)?);
+    pub(super) fn new(layout: Layout, base: PathBuf) -> Result<Self> {
+        let record = Mutex::new(Record::load(&layout)?);
         Ok(Self {
-            place,
+            layout,
             base,
             record,
             shares: Mutex::default(),
@@ -36,14 +35,14 @@ impl Shared {
         record.hosts.iter().map(host).collect()
     }
 
-    /// Changes what the lab holds, and tells it to every host.
+    /// Changes the lab's record, saves it and updates every host's /etc/hosts.
     pub(super) fn change(&self, change: impl FnOnce(&mut Record) -> Result<()>) -> Result<()> {
         let mut record = lock(&self.record);
-        // Saved even if it failed half way, so that a later run finds what was begun.
+        // Save even after a partial failure, so that a later run can clean up.
         let changed = change(&mut record);
-        record.save(&self.place)?;
+        record.save(&self.layout)?;
         changed?;
-        names::write_all(&self.place, &record)
+        names::write_all(&self.layout, &record)
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -55,7 +54,7 @@ impl Shared {
     }
 }
 
-/// A panic elsewhere leaves these values whole, and hosts must still be removed after it.
+/// Ignores poisoning: the values stay consistent, and hosts must still be removed after a panic.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! Authorities, certificates and a TLS handshake in memory.
+//! Fixtures: CAs, certificates and an in-memory TLS handshake.
 #![allow(
     clippy::unwrap_used,
     dead_code,
@@ -24,6 +24,10 @@ pub fn now() -> SystemTime {
 
 pub fn authority(name: &str) -> Authority {
     Authority::create(name, DAY * 365, now() - DAY * 30).unwrap()
+}
+
+pub fn names(texts: &[&str]) -> Vec<Name> {
+    texts.iter().map(|it| Name::parse(it).unwrap()).collect()
 }
 
 pub fn server_leaf() -> Leaf {

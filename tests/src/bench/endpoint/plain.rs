@@ -1,8 +1,8 @@
-//! What guides tell: make the serving certificates anew for the new address, write it wherever the old one stands, restart. On all
-//! machines at once, as a loop over ssh does.
+//! The manual procedure from common guides: reissue the serving certificates, replace the address everywhere, and
+//! restart. It runs on all machines at once, as a loop over ssh would.
 
-use super::real::{BACK, Bed};
-use crate::bench::bed::on_each;
+use super::real::{BACK, Testbed};
+use crate::bench::testbed::on_each;
 use crate::lab::{Host, eventually};
 use crate::product::kubernetes;
 use crate::product::load::Target;
@@ -14,8 +14,8 @@ const ETCD_PKI: &str = "/etc/quorate/etcd/pki";
 const KUBERNETES: &str = "/etc/kubernetes";
 const ROLLOUT: Duration = Duration::from_secs(180);
 
-pub fn rotate(bed: &Bed, members: &[Host], from: &Target, to: &Target) -> Result<()> {
-    match bed.kubernetes {
+pub fn rotate(testbed: &Testbed, members: &[Host], from: &Target, to: &Target) -> Result<()> {
+    match testbed.kubernetes {
         true => kubeadm(members, from, to),
         false => on_each(members, |member| etcd(member, to)).map(drop),
     }
@@ -139,7 +139,7 @@ fn replace_in_object(
     ];
     let text = kubernetes::kubectl(member, &get)?;
     let (old, new) = (from.to_string(), to.to_string());
-    ensure!(text.contains(&old), "{name} does not hold {old}: {text}");
+    ensure!(text.contains(&old), "{name} does not contain {old}: {text}");
     member.write("/root/object.json", text.replace(&old, &new), 0o600)?;
     kubernetes::kubectl(member, &["replace", "-f", "/root/object.json"]).map(drop)
 }

@@ -1,10 +1,10 @@
-//! A real cluster of three whose endpoint moves from one load balancer to the next while clients call: by quorate, then by the plain
-//! recipe (new certificates and restarts on all at once), in one run on the same hosts.
+//! Rotates the endpoint of a real three-node cluster between load balancers under load: first with quorate, then with
+//! the manual procedure on the same hosts.
 
 use super::plain;
-use super::report::{Moved, Way};
-use super::trail::{Trail, lasted};
-use crate::bench::bed::on_each;
+use super::report::{Method, Rotation};
+use super::timeline::{Timeline, lasted};
+use crate::bench::testbed::on_each;
 use crate::lab::{Host, Lab, eventually};
 use crate::product::load::{Access, Counts, Load, Target, serves_as};
 use crate::product::{Fleet, endpoint, etcd, file, haproxy, kubernetes};
@@ -18,34 +18,34 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const CLUSTER: &str = "bench";
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
-/// Set up by hand, for the plain recipe: quorate knows nothing of it.
+/// The unmanaged load balancer for the manual procedure.
 const BY_HAND: &str = "lb3";
 /// Packages are fetched and images imported on two cores.
 const FORM: Duration = Duration::from_secs(900);
-/// So many requests are sent in each way, at least: one that fails in ten thousand is to be seen.
+/// The minimum number of requests per method, enough to detect one failure in ten thousand.
 const REQUESTS: u64 = 10_000;
 const ANSWERED: Duration = Duration::from_secs(120);
-/// Answers before anything moves: every member was called.
+/// The number of responses before the rotation starts, enough to reach every member.
 const BEFORE: u64 = 500;
-/// What restarts comes back, or the recipe has failed.
+/// The limit for a restarted service to return.
 pub const BACK: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy)]
 pub struct Clients {
-    /// Requests a second.
+    /// Requests per second.
     pub rate: u32,
-    /// One request in so many opens a new connection.
+    /// One in this many requests opens a new connection.
     pub handshake_every: NonZeroUsize,
 }
 
-pub struct Bed {
+pub struct Testbed {
     pub fleet: Fleet,
     pub access: Access,
     pub kubernetes: bool,
     clients: Clients,
 }
 
-impl Bed {
+impl Testbed {
     fn form(folder: Option<&Path>, clients: Clients) -> Result<Self> {
         let lab = Lab::open()?;
         let names: Vec<&str> = MEMBERS.into_iter().chain(BALANCERS).collect();
@@ -79,7 +79,7 @@ impl Bed {
                 (fleet, access)
             }
         };
-        Ok(Bed {
+        Ok(Testbed {
             fleet,
             access,
             kubernetes: folder.is_some(),
@@ -96,7 +96,7 @@ impl Bed {
         hosts.collect()
     }
 
-    /// Whether this member serves under that name, and is healthy.
+    /// Whether this member is healthy and its certificate covers the name.
     pub fn serves(&self, member: &Host, name: &str) -> Result<bool> {
         let at = SocketAddr::from((member.ip(), self.port()));
         if !serves_as(&self.fleet.lab, &self.access, at, name)? {
@@ -109,7 +109,7 @@ impl Bed {
     }
 }
 
-/// Controllers and DNS of a cluster that was formed a moment ago still start, which is no part of a rotation.
+/// Waits for the controllers and DNS of a new cluster, so that their startup is not measured.
 fn has_started(member: &Host) -> Result<()> {
     eventually(FORM, "all pods to be ready", || {
         let listed = kubernetes::kubectl(member, &["get", "pods", "-A", "--no-headers"])?;
@@ -118,50 +118,50 @@ fn has_started(member: &Host) -> Result<()> {
     })
 }
 
-pub fn measure(folder: Option<&Path>, clients: Clients) -> Result<Vec<Moved>> {
-    let bed = Bed::form(folder, clients)?;
-    let target = |name: &str| anyhow::Ok(Target::ip(bed.fleet.node(name)?, bed.port()));
+pub fn measure(folder: Option<&Path>, clients: Clients) -> Result<Vec<Rotation>> {
+    let testbed = Testbed::form(folder, clients)?;
+    let target = |name: &str| anyhow::Ok(Target::ip(testbed.fleet.node(name)?, testbed.port()));
     let (lb1, lb2) = (target("lb1")?, target("lb2")?);
-    endpoint::wait_in_line(&bed.fleet, CLUSTER, &lb1)?;
-    let by_quorate = by_quorate(&bed, &lb1, &lb2)?;
+    endpoint::wait_converged(&testbed.fleet, CLUSTER, &lb1)?;
+    let by_quorate = by_quorate(&testbed, &lb1, &lb2)?;
     println!("{by_quorate}\n{}", by_quorate.counts);
-    let by_hand = by_hand(&bed, &lb2)?;
+    let by_hand = by_hand(&testbed, &lb2)?;
     println!("{by_hand}");
     Ok(vec![by_quorate, by_hand])
 }
 
-fn by_quorate(bed: &Bed, from: &Target, to: &Target) -> Result<Moved> {
-    let fleet = &bed.fleet;
-    let load = begin_load(bed, from)?;
+fn by_quorate(testbed: &Testbed, from: &Target, to: &Target) -> Result<Rotation> {
+    let fleet = &testbed.fleet;
+    let load = begin_load(testbed, from)?;
     let begun_ms = now_ms()?;
     let operation = endpoint::begin(fleet, CLUSTER, to, endpoint::HELD)?;
     endpoint::reached(fleet, CLUSTER, "switch")?;
     load.through(to)?;
     endpoint::reached(fleet, CLUSTER, "soak")?;
-    // Clients take their time, which is what the soak is for.
+    // The soak gives clients time to move.
     enough(&load)?;
     load.not_through(from)?;
     let asked_ms = now_ms()?;
     endpoint::change(fleet, CLUSTER, &["drop"])?;
-    endpoint::wait_in_line(fleet, CLUSTER, to)?;
-    let trail = trail(fleet, &operation)?;
-    let moved = lasted(begun_ms, trail.entered("soak")?);
-    Ok(Moved {
-        way: Way::Quorate,
-        wall: moved + lasted(asked_ms, trail.finished_ms),
+    endpoint::wait_converged(fleet, CLUSTER, to)?;
+    let timeline = timeline(fleet, &operation)?;
+    let moved = lasted(begun_ms, timeline.entered("soak")?);
+    Ok(Rotation {
+        method: Method::Quorate,
+        wall: moved + lasted(asked_ms, timeline.finished_ms),
         before_clients_move: moved,
-        stages: trail.stages(),
+        stages: timeline.stages(),
         counts: end_load(load)?,
     })
 }
 
-/// Hosts have this machine's clock.
+/// The hosts share this machine's clock.
 fn now_ms() -> Result<i64> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH)?;
     Ok(i64::try_from(since.as_millis())?)
 }
 
-fn trail(fleet: &Fleet, operation: &str) -> Result<Trail> {
+fn timeline(fleet: &Fleet, operation: &str) -> Result<Timeline> {
     let audit = fleet.json(&["audit", "--limit", "100"])?;
     let entries = audit["entries"].as_array().context("no entries")?;
     let entry = |it: &Value| Some((it["what"].as_str()?.to_owned(), it["unix_ms"].as_i64()?));
@@ -171,33 +171,33 @@ fn trail(fleet: &Fleet, operation: &str) -> Result<Trail> {
     let this = operations.and_then(|all| all.iter().find(|it| it["id"] == operation));
     let this = this.with_context(|| format!("no operation {operation}"))?;
     let time = |key: &str| this[key].as_i64().unwrap_or_default();
-    Trail::read(&entries, time("started_unix_ms"), time("finished_unix_ms"))
+    Timeline::read(&entries, time("started_unix_ms"), time("finished_unix_ms"))
 }
 
-fn by_hand(bed: &Bed, from: &Target) -> Result<Moved> {
-    let members = bed.members()?;
-    stop_product(&bed.fleet)?;
-    let balancer = bed.fleet.lab.host(BY_HAND)?;
-    haproxy::install(&bed.fleet.lab, &balancer)?;
+fn by_hand(testbed: &Testbed, from: &Target) -> Result<Rotation> {
+    let members = testbed.members()?;
+    stop_product(&testbed.fleet)?;
+    let balancer = testbed.fleet.lab.host(BY_HAND)?;
+    haproxy::install(&testbed.fleet.lab, &balancer)?;
     let right = haproxy::Listener {
-        member_port: bed.port(),
-        ..haproxy::Listener::right(bed.port(), &members.iter().collect::<Vec<_>>())
+        member_port: testbed.port(),
+        ..haproxy::Listener::right(testbed.port(), &members.iter().collect::<Vec<_>>())
     };
     haproxy::serve(&balancer, &[right])?;
-    let to = Target::ip(&balancer, bed.port());
-    let load = begin_load(bed, from)?;
+    let to = Target::ip(&balancer, testbed.port());
+    let load = begin_load(testbed, from)?;
     let begun = Instant::now();
-    plain::rotate(bed, &members, from, &to)?;
+    plain::rotate(testbed, &members, from, &to)?;
     on_each(&members, |member| {
         eventually(BACK, &format!("{member} to serve {to}"), || {
-            Ok(bed.serves(member, &to.host)?.then_some(()))
+            Ok(testbed.serves(member, &to.host)?.then_some(()))
         })
     })?;
     let wall = begun.elapsed();
     load.through(&to)?;
     load.not_through(from)?;
-    Ok(Moved {
-        way: Way::Plain,
+    Ok(Rotation {
+        method: Method::Plain,
         wall,
         before_clients_move: wall,
         stages: Vec::new(),
@@ -205,14 +205,14 @@ fn by_hand(bed: &Bed, from: &Target) -> Result<Moved> {
     })
 }
 
-fn begin_load(bed: &Bed, through: &Target) -> Result<Load> {
+fn begin_load(testbed: &Testbed, through: &Target) -> Result<Load> {
     let load = Load::start(
-        &bed.fleet.lab,
-        bed.access.clone(),
+        &testbed.fleet.lab,
+        testbed.access.clone(),
         std::slice::from_ref(through),
     )?;
-    load.handshake_every(bed.clients.handshake_every);
-    load.at_rate(bed.clients.rate);
+    load.handshake_every(testbed.clients.handshake_every);
+    load.at_rate(testbed.clients.rate);
     load.answered(BEFORE, ANSWERED)?;
     Ok(load)
 }
@@ -227,7 +227,7 @@ fn enough(load: &Load) -> Result<()> {
     load.answered(missing.max(BEFORE), ANSWERED)
 }
 
-/// It neither helps the plain recipe nor takes back what that does.
+/// Stops quorate, so that it neither helps nor undoes the manual procedure.
 fn stop_product(fleet: &Fleet) -> Result<()> {
     let stop = |host: &Host, unit: &str| host.ok(["systemctl", "stop", unit]).map(drop);
     stop(&fleet.coordinator, "quorate-coordinator.service")?;
@@ -235,5 +235,5 @@ fn stop_product(fleet: &Fleet) -> Result<()> {
         .nodes
         .iter()
         .try_for_each(|host| stop(host, "quorate-agent.service"));
-    all.context("cannot stop the product")
+    all.context("cannot stop quorate")
 }

@@ -1,24 +1,25 @@
-//! What people ask, while all agents are connected: the status of a cluster, as often as it is answered, and the list of all nodes.
+//! Read calls while all agents are connected: the throughput of a cluster's status, and the latency of listing all
+//! nodes.
 
 use super::figures;
-use super::report::{Report, Who};
-use super::size::Scene;
+use super::report::{Report, Subject};
+use super::size::Setup;
 use crate::loadgen::cluster;
 use crate::loadgen::operator::Operator;
 use anyhow::Result;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// People and scripts with a connection each, and the calls that each has under way.
+/// The number of connections, and of concurrent calls on each.
 const CALLERS: usize = 4;
 const CALLS: usize = 4;
 const TIME: Duration = Duration::from_secs(5);
 const LISTS: usize = 20;
 
-pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
-    let coordinator = &scene.fleet.coordinator;
+pub fn measure(report: &mut Report, setup: &Setup) -> Result<()> {
+    let coordinator = &setup.fleet.coordinator;
     let (address, access) = (coordinator.address.clone(), coordinator.access()?);
-    // One thread: with more, callers and coordinator would take the cores from each other, and that would be measured.
+    // One thread, so that the callers do not compete with the coordinator for cores.
     let callers = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -36,13 +37,13 @@ pub fn measure(report: &mut Report, scene: &Scene) -> Result<()> {
         }
         anyhow::Ok(all)
     })?;
-    let (agents, who) = (scene.agents(), Who::Quorate);
+    let (agents, subject) = (setup.agents(), Subject::Quorate);
     let rate = took.len() as f64 / TIME.as_secs_f64();
-    report.one(&figures::STATUS, agents, who, rate)?;
-    report.times(&figures::STATUS_TIME, agents, who, took)?;
-    let operator = scene.fleet.operator.clone();
-    let took = scene.fleet.block_on(list(operator))??;
-    report.times(&figures::LIST, agents, who, took)
+    report.one(&figures::STATUS, agents, subject, rate)?;
+    report.times(&figures::STATUS_TIME, agents, subject, took)?;
+    let operator = setup.fleet.operator.clone();
+    let took = setup.fleet.block_on(list(operator))??;
+    report.times(&figures::LIST, agents, subject, took)
 }
 
 async fn ask(operator: Operator) -> Result<Vec<Duration>> {

@@ -1,38 +1,38 @@
-//! The coordinator is killed with all agents connected, and starts again: how long until all are back, what that costs, and how the
-//! first ones fare while the others still come.
+//! Kills and restarts the coordinator with all agents connected. Measures the time and CPU until all have reconnected,
+//! and the latency for those that reconnect first.
 
 use super::figures;
-use super::heartbeats::{self, Heart};
-use super::orders::Asker;
-use super::report::{Report, Who};
-use super::size::{Scene, each};
+use super::heartbeats::{self, HeartbeatSession};
+use super::orders::Signer;
+use super::report::{Report, Subject};
+use super::size::{Setup, each};
 use anyhow::{Result, ensure};
 use quorate_agent::identity::AgentIdentity;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Between orders, and between commands, each of which is a process: enough of them, and no load of their own.
+/// The pauses between orders and between CLI processes, which give enough samples without adding load.
 const ORDER_EVERY: Duration = Duration::from_millis(10);
 const COMMAND_EVERY: Duration = Duration::from_millis(200);
-/// Reads a little, like most of what people ask.
+/// A small read, like most user commands.
 const COMMAND: [&str; 2] = ["artifacts", "list"];
 const LIMIT: Duration = Duration::from_secs(120);
 
-pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
-    let (agents, who) = (scene.agents(), Who::Quorate);
-    let presence = Arc::clone(&scene.fleet.presence);
+pub fn measure(report: &mut Report, setup: &mut Setup) -> Result<()> {
+    let (agents, subject) = (setup.agents(), Subject::Quorate);
+    let presence = Arc::clone(&setup.fleet.presence);
     let before = presence.entered();
-    let early = heartbeats::enrol(&scene.fleet, "early", 1)?.remove(0);
+    let early = heartbeats::enrol(&setup.fleet, "early", 1)?.remove(0);
     let begun = Instant::now();
-    scene.fleet.coordinator.crash()?;
-    let fleet = &scene.fleet;
+    setup.fleet.coordinator.crash()?;
+    let fleet = &setup.fleet;
     let (over, wait) = watch::channel(None);
     fleet.spawn(async move {
         presence.returned(before, agents).await;
         over.send_replace(Some(begun.elapsed()));
     })?;
-    let orders = fleet.spawn(ask(Asker::new(fleet)?, wait.clone()))?;
+    let orders = fleet.spawn(ask(Signer::new(fleet)?, wait.clone()))?;
     let beats = fleet.spawn(beat(early, wait.clone()))?;
     let mut commands = Vec::new();
     let wall = loop {
@@ -41,47 +41,48 @@ pub fn measure(report: &mut Report, scene: &mut Scene) -> Result<()> {
         }
         ensure!(
             begun.elapsed() < LIMIT,
-            "{} agents are back; the coordinator's log ends with: {}",
+            "only {} agents have reconnected; the coordinator's log ends with: {}",
             fleet.presence.there(),
             fleet.coordinator.log_tail()
         );
         let asked = Instant::now();
-        // At first nobody listens.
+        // Commands fail until the coordinator listens again.
         if fleet.coordinator.quorate(&COMMAND).is_ok() {
             commands.push(asked.elapsed());
         }
         std::thread::sleep(COMMAND_EVERY);
     };
     let cpu = fleet.coordinator.usage()?.cpu;
-    report.one(&figures::STORM, agents, who, wall.as_secs_f64())?;
-    report.one(&figures::STORM_CPU, agents, who, each(cpu, agents))?;
+    report.one(&figures::STORM, agents, subject, wall.as_secs_f64())?;
+    report.one(&figures::STORM_CPU, agents, subject, each(cpu, agents))?;
     let orders = fleet.block_on(orders)??;
-    report.times(&figures::STORM_ORDER, agents, who, orders)?;
-    report.times(&figures::STORM_COMMAND, agents, who, commands)?;
+    report.times(&figures::STORM_ORDER, agents, subject, orders)?;
+    report.times(&figures::STORM_COMMAND, agents, subject, commands)?;
     let answered = fleet.block_on(beats)???;
-    report.times(&figures::STORM_HEARTBEAT, agents, who, answered)
+    report.times(&figures::STORM_HEARTBEAT, agents, subject, answered)
 }
 
-/// Until the storm is over. The members of the cluster come back in it like all others, and until then nobody signs.
-async fn ask(asker: Asker, over: watch::Receiver<Option<Duration>>) -> Vec<Duration> {
+/// Sends orders until all agents have reconnected. Orders fail until one of the cluster's members is back.
+async fn ask(signer: Signer, over: watch::Receiver<Option<Duration>>) -> Vec<Duration> {
     let mut took = Vec::new();
     while over.borrow().is_none() {
-        took.extend(asker.ask().await.ok());
+        took.extend(signer.sign().await.ok());
         tokio::time::sleep(ORDER_EVERY).await;
     }
     took
 }
 
-/// Of one that is in early. The crowd's own would tell how long they wait for each other.
+/// Times the heartbeats of a separate agent that reconnects early. Those of the fleet would measure the load
+/// generator's own queueing.
 async fn beat(
     identity: AgentIdentity,
     over: watch::Receiver<Option<Duration>>,
 ) -> Result<Vec<Duration>> {
-    let (mut heart, mut took) = (None, Vec::new());
+    let (mut session, mut took) = (None, Vec::new());
     while over.borrow().is_none() {
-        match &mut heart {
-            None => heart = Heart::open(&identity).await.ok(),
-            Some(heart) => took.push(heart.beat().await?),
+        match &mut session {
+            None => session = HeartbeatSession::open(&identity).await.ok(),
+            Some(session) => took.push(session.beat().await?),
         }
         tokio::time::sleep(ORDER_EVERY).await;
     }

@@ -1,7 +1,8 @@
-//! etcd: each client watches a key of its own and one that all watch; updates are writes, on disk before they are told.
+//! etcd as a peer. Each client watches its own key and a shared one. Updates are writes, which are synced before they
+//! are delivered.
 
-use super::{Peer, Pki, said};
-use crate::bench::fleet::report::Who;
+use super::{Peer, Pki, first_line};
+use crate::bench::fleet::report::Subject;
 use anyhow::{Context, Result, anyhow};
 use http::uri::PathAndQuery;
 use quorate_agent::link::dial;
@@ -20,9 +21,9 @@ use tonic::{Request, Streaming};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const ALL: &str = "all";
-/// As long as a short order.
+/// The size of a short order.
 const VALUE: [u8; 256] = [b'x'; 256];
-/// They share their syncs, as so many of our orders do.
+/// Concurrent writes share their syncs, as quorate's orders do.
 const PUTS_AT_ONCE: usize = 512;
 
 pub struct Etcd {
@@ -32,7 +33,7 @@ pub struct Etcd {
     peers_port: u16,
 }
 
-/// What is used of etcd's Watch, by etcd's own field numbers (api/etcdserverpb/rpc.proto).
+/// The needed subset of etcd's Watch API, with etcd's field numbers (api/etcdserverpb/rpc.proto).
 #[derive(Clone, PartialEq, prost::Message)]
 struct WatchRequest {
     #[prost(message, optional, tag = "1")]
@@ -49,13 +50,13 @@ struct WatchCreate {
 struct WatchResponse {
     #[prost(bool, tag = "3")]
     created: bool,
-    /// Not looked into.
+    /// Not decoded.
     #[prost(bytes = "vec", repeated, tag = "11")]
     events: Vec<Vec<u8>>,
 }
 
 pub struct Watch {
-    /// The stream ends with it.
+    /// Dropping this ends the stream.
     _requests: mpsc::Sender<WatchRequest>,
     answers: Streaming<WatchResponse>,
 }
@@ -69,7 +70,7 @@ impl Etcd {
 }
 
 impl Peer for Etcd {
-    const WHO: Who = Who::Etcd;
+    const SUBJECT: Subject = Subject::Etcd;
     type Stream = Watch;
     type Writer = KvClient<Channel>;
 
@@ -83,7 +84,7 @@ impl Peer for Etcd {
     }
 
     fn version() -> Result<String> {
-        said("etcd", &["--version"])
+        first_line("etcd", &["--version"])
     }
 
     fn command(&self, folder: &Path) -> Result<Command> {
@@ -145,17 +146,17 @@ impl Peer for Etcd {
         Ok(client)
     }
 
-    async fn tell_one(writer: &mut Self::Writer, number: usize) -> Result<()> {
+    async fn publish_one(writer: &mut Self::Writer, number: usize) -> Result<()> {
         put(writer, &number.to_string()).await
     }
 
-    async fn tell_each(writer: &mut Self::Writer, clients: usize) -> Result<()> {
+    async fn publish_each(writer: &mut Self::Writer, clients: usize) -> Result<()> {
         let mut writers = JoinSet::new();
         for first in 0..PUTS_AT_ONCE {
             let mut writer = writer.clone();
             writers.spawn(async move {
                 for number in (first..clients).step_by(PUTS_AT_ONCE) {
-                    Self::tell_one(&mut writer, number).await?;
+                    Self::publish_one(&mut writer, number).await?;
                 }
                 Ok(())
             });
@@ -163,7 +164,7 @@ impl Peer for Etcd {
         writers.join_all().await.into_iter().collect()
     }
 
-    async fn tell_all(writer: &mut Self::Writer) -> Result<()> {
+    async fn publish_all(writer: &mut Self::Writer) -> Result<()> {
         put(writer, ALL).await
     }
 }

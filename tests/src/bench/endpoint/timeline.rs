@@ -1,9 +1,9 @@
-//! When a rotation entered its stages, as the coordinator has written it down: no polling adds to that.
+//! The times at which a rotation entered its stages. They come from the audit log, so polling adds no error.
 
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 
-/// What the audit trail says when a stage begins; the first begins with the operation.
+/// The audit entry that starts each stage. The first stage starts with the operation.
 const STAGES: [(&str, &str); 4] = [
     ("switch", "endpoint-switch"),
     ("soak", "endpoint-soak"),
@@ -12,24 +12,24 @@ const STAGES: [(&str, &str); 4] = [
 ];
 
 /// Times are Unix milliseconds of the coordinator's clock.
-pub struct Trail {
+pub struct Timeline {
     entered: Vec<(&'static str, i64)>,
     pub finished_ms: i64,
 }
 
-impl Trail {
-    /// From the trail's entries, what and when, and from the operation's beginning and end.
+impl Timeline {
+    /// Builds it from audit entries (action and time) and the operation's start and end.
     pub fn read(entries: &[(String, i64)], started_ms: i64, finished_ms: i64) -> Result<Self> {
         ensure!(finished_ms != 0, "the rotation has not ended");
         let mut entered = vec![("accept", started_ms)];
         for (stage, what) in STAGES {
             let of_this = |it: &&(String, i64)| it.0 == what && it.1 >= started_ms;
-            // The operator's word to drop is written down under the same name, before the stage.
+            // The operator's drop request has an entry of the same name, which precedes the stage.
             let entry = entries.iter().filter(of_this).max_by_key(|it| it.1);
-            let entry = entry.with_context(|| format!("no {what} in the audit trail"))?;
+            let entry = entry.with_context(|| format!("no {what} in the audit log"))?;
             entered.push((stage, entry.1));
         }
-        Ok(Trail {
+        Ok(Timeline {
             entered,
             finished_ms,
         })
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn each_stage_lasts_until_the_next_and_the_last_until_the_end() {
         let entry = |what: &str, at| (format!("endpoint-{what}"), at);
-        // The newest first, with one of an earlier rotation.
+        // Newest first, including an entry of an earlier rotation.
         let entries = [
             entry("retire", 1_900),
             entry("drop", 1_700),
@@ -71,7 +71,7 @@ mod tests {
             entry("switch", 1_200),
             entry("switch", 500),
         ];
-        let trail = Trail::read(&entries, 1_000, 2_400).unwrap();
+        let timeline = Timeline::read(&entries, 1_000, 2_400).unwrap();
         let expected = [
             ("accept", 200),
             ("switch", 300),
@@ -80,11 +80,11 @@ mod tests {
             ("retire", 500),
         ];
         assert_eq!(
-            trail.stages(),
+            timeline.stages(),
             expected.map(|(stage, ms)| (stage, Duration::from_millis(ms)))
         );
-        assert_eq!(trail.entered("soak").unwrap(), 1_500);
-        assert!(Trail::read(&entries, 1_000, 0).is_err());
-        assert!(Trail::read(&entries[1..], 1_000, 2_400).is_err());
+        assert_eq!(timeline.entered("soak").unwrap(), 1_500);
+        assert!(Timeline::read(&entries, 1_000, 0).is_err());
+        assert!(Timeline::read(&entries[1..], 1_000, 2_400).is_err());
     }
 }

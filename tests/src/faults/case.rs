@@ -1,66 +1,67 @@
-//! The rows of the matrix: which fault strikes which operation, and when.
+//! The cases of the fault matrix: which fault hits which operation, and when.
 
+use super::crash_loop;
 use super::distribution::Distribution;
+use super::inject::{Fault, Span};
 use super::operation::Operation;
-use super::strike::{Span, Strike};
-use super::transitions;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
-    pub strike: Strike,
+pub struct Case {
+    pub fault: Fault,
     pub operation: Operation,
     pub moment: Moment,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// An agent has written down an order of this kind, the operation's first or a later one. Its node is the fault's subject.
+    /// When an agent has journaled the operation's n-th order of this kind. That node is the fault's target.
     Order(&'static str, usize),
-    /// This write of a daemon's, counted from 1, and again and again after it.
+    /// At a daemon's n-th write, counted from 1, and repeatedly after that.
     Write(usize),
     Throughout,
 }
 
-impl Place {
-    pub fn new(strike: Strike, operation: Operation, moment: Moment) -> Self {
-        Place {
-            strike,
+impl Case {
+    pub fn new(fault: Fault, operation: Operation, moment: Moment) -> Self {
+        Case {
+            fault,
             operation,
             moment,
         }
     }
 
-    /// Whether its name contains these words, or one of several that `|` parts.
+    /// Whether the case's name contains `words`, or one of its alternatives separated by `|`.
     pub fn is_named(&self, words: &str) -> bool {
         let name = self.to_string();
         words.split('|').any(|it| name.contains(it))
     }
 
-    /// Each fault in each operation once before any of them twice: a run that is cut short has seen something of all.
-    pub fn all(distribution: Distribution) -> Vec<Place> {
+    /// All cases. Every fault and operation appears once before any appears twice, so that a shortened run still covers
+    /// all.
+    pub fn all(distribution: Distribution) -> Vec<Case> {
         let mut all = Vec::new();
-        for strike in Strike::ALL {
+        for fault in Fault::ALL {
             for operation in Operation::ALL {
-                let moments = moments(strike, &operation.steps(distribution)).into_iter();
+                let moments = moments(fault, &operation.steps(distribution)).into_iter();
                 all.extend(
                     moments
-                        .map(|it| Place::new(strike, operation, it))
+                        .map(|it| Case::new(fault, operation, it))
                         .enumerate(),
                 );
             }
         }
         all.sort_by_key(|(turn, _)| *turn);
-        all.into_iter().map(|(_, place)| place).collect()
+        all.into_iter().map(|(_, case)| case).collect()
     }
 }
 
-fn moments(strike: Strike, steps: &[Moment]) -> Vec<Moment> {
-    match strike.span() {
+fn moments(fault: Fault, steps: &[Moment]) -> Vec<Moment> {
+    match fault.span() {
         Span::EachStep => steps.to_vec(),
         Span::OneStep => steps[..1].to_vec(),
-        Span::EachWrite => (1..=transitions::LIFE).map(Moment::Write).collect(),
-        Span::SomeWrites => vec![Moment::Write(transitions::LIFE / 2)],
+        Span::EachWrite => (1..=crash_loop::KILL_INTERVAL).map(Moment::Write).collect(),
+        Span::SomeWrites => vec![Moment::Write(crash_loop::KILL_INTERVAL / 2)],
         Span::Throughout => vec![Moment::Throughout],
     }
 }
@@ -76,9 +77,9 @@ impl fmt::Display for Moment {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (fault, operation) = (self.strike.name(), self.operation.name());
+        let (fault, operation) = (self.fault.name(), self.operation.name());
         write!(f, "{fault}: {operation}: {}", self.moment)
     }
 }
@@ -88,11 +89,11 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// A table that is gone on with knows its rows by them.
+    /// `--resume` identifies rows by their names.
     #[test]
-    fn no_two_places_have_one_name() {
-        let all = Place::all(Distribution::Kubeadm);
-        let names: BTreeSet<String> = all.iter().map(Place::to_string).collect();
+    fn case_names_are_unique() {
+        let all = Case::all(Distribution::Kubeadm);
+        let names: BTreeSet<String> = all.iter().map(Case::to_string).collect();
         assert_eq!(names.len(), all.len());
     }
 }
