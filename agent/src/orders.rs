@@ -1,4 +1,4 @@
-//! Dispatches each order to the module that carries it out. The match is exhaustive over actions and distributions.
+//! Dispatches each order to the module that executes it. The match is exhaustive over actions and distributions.
 //!
 //! [`kubeadm`] and [`etcd`] hold the orders that differ between the two distributions. The other modules serve both.
 
@@ -26,10 +26,10 @@ use kubeadm::{control_plane, endpoint, nodes};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Problem, Reset};
 
-/// Carries out the order. Safe to call twice with the same order, whatever the first call got done.
+/// Executes the order. It is safe to repeat an order, however far the first attempt got.
 pub async fn execute(context: &Context) -> Done {
     let action = context.order.action.as_ref();
-    let action = action.ok_or_else(|| malformed("the order carries no known action"))?;
+    let action = action.ok_or_else(|| malformed("the order has no known action"))?;
     complete_pairs(context, action)?;
     if action.properties().needs_kubernetes && context.distro()? != Distro::Kubeadm {
         return Err(misdirected(action));
@@ -104,7 +104,7 @@ pub async fn execute(context: &Context) -> Done {
     }
 }
 
-/// Every role that is to go, the load balancer first: nobody is led here any more.
+/// Resets the node's roles. The load balancer goes first, so that it stops sending clients to this node.
 async fn reset(context: &Context, order: &Reset) -> Done {
     if order.load_balancer {
         load_balancer::remove::run(context).await?;
@@ -113,17 +113,15 @@ async fn reset(context: &Context, order: &Reset) -> Done {
     if node.load_balancer && !(node.member || node.worker) {
         return Ok(Outcome::done());
     }
-    // Written before anything is made here, and taken back last. A coordinator may not know what has become of the machine since, or
-    // has never seen what is on it.
+    // The cluster ID is written before anything else and removed last. Check it, because the coordinator's view of this machine may be
+    // stale or missing.
     let present = markers::load(&context.paths)?.cluster_id;
     if present.is_empty() || present != context.cluster()?.id {
-        let whose = match present.as_str() {
-            "" => "no cluster that was made here".to_owned(),
+        let owner = match present.as_str() {
+            "" => "no cluster that quorate manages".to_owned(),
             id => format!("cluster {id}"),
         };
-        context.say(format!(
-            "this node belongs to {whose}: there is nothing to take back"
-        ));
+        context.say(format!("this node belongs to {owner}: nothing to reset"));
         return Ok(Outcome::done());
     }
     match context.distro()? {
@@ -132,8 +130,8 @@ async fn reset(context: &Context, order: &Reset) -> Done {
     }
 }
 
-/// What a kill has left of certificates, before anything relies on them. An order inside the daemon may not write there; then the unit
-/// that the daemon has started for it, or the next order in a unit, does it.
+/// Finishes installing certificate and key pairs that a kill interrupted. An order that runs inside the daemon may lack write access. In
+/// that case the unit that the daemon started for it, or the next order that runs in a unit, finishes them.
 fn complete_pairs(context: &Context, action: &Action) -> Result<(), Problem> {
     // A unit that skips the queue runs beside other orders, one of which may be installing a pair right now.
     if action.runs_in_unit() && !action.properties().queued {
@@ -142,7 +140,7 @@ fn complete_pairs(context: &Context, action: &Action) -> Result<(), Problem> {
     match key_pair::complete_all(&context.paths) {
         Err(problem) if action.runs_in_unit() => Err(problem),
         Err(problem) => {
-            tracing::warn!(%problem, "a pair of certificate and key is half installed");
+            tracing::warn!(%problem, "cannot finish installing a certificate and its key");
             Ok(())
         }
         Ok(()) => Ok(()),
@@ -153,11 +151,11 @@ fn misdirected(action: &Action) -> Problem {
     Problem::new(
         "order-misdirected",
         format!(
-            "the action {} has no meaning for this cluster's distribution",
+            "the action {} does not apply to this cluster's distribution",
             action.kind()
         ),
     )
-    .because("an etcd cluster of its own has no Kubernetes nodes")
+    .because("a standalone etcd cluster has no Kubernetes nodes")
 }
 
 #[cfg(test)]
@@ -171,8 +169,8 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn a_reset_leaves_what_is_not_its_clusters_alone() {
-        for (owner, told) in [("newer", "cluster newer"), ("", "no cluster")] {
+    async fn reset_ignores_a_node_outside_the_cluster() {
+        for (owner, expected) in [("newer", "cluster newer"), ("", "no cluster")] {
             let root = tempfile::tempdir().unwrap();
             let paths = Paths::under(root.path());
             markers::update(&paths, |marks| marks.cluster_id = owner.into()).unwrap();
@@ -193,7 +191,7 @@ mod tests {
                 ..Order::default()
             });
             assert!(execute(&context).await.is_ok());
-            assert!(said.lines()[0].contains(told), "{:?}", said.lines());
+            assert!(said.lines()[0].contains(expected), "{:?}", said.lines());
             assert!(kept.exists());
             assert_eq!(markers::load(&paths).unwrap().cluster_id, owner);
         }

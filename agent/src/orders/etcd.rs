@@ -18,10 +18,11 @@ use std::net::IpAddr;
 
 pub use crate::etcd::standalone::{data, environment}; // TEMP
 
-/// Cluster and node of the order, with the node's address as one: etcd listens on addresses only.
+/// Returns the order's cluster, node and IP address. etcd cannot listen on a host name.
 fn subject(context: &Context) -> Result<(&ClusterConfig, &NodeConfig, IpAddr), Problem> {
     let (cluster, node) = (context.cluster()?, context.node()?);
     let address = context.node_address();
-    let address = address.map_err(|it| it.because("etcd listens on addresses, not on names"))?;
+    let address =
+        address.map_err(|it| it.because("etcd listens on IP addresses, not host names"))?;
     Ok((cluster, node, address))
 }

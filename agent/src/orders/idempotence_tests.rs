@@ -14,7 +14,7 @@ use crate::net::traffic_pause;
 use crate::runner::recover::{Found, Recovery, recover};
 use crate::state::journal::{self, Entry};
 use Proof::{NeverRestarted, ReadOnly, Run, Test};
-use harness::{Case, State, Told, World, differences};
+use harness::{Case, RunResult, State, TestEnv, differences};
 use quorate_proto::v1::Order;
 use quorate_proto::v1::order::Action;
 use std::collections::BTreeSet;
@@ -135,9 +135,9 @@ async fn the_kubelet_is_enabled_by_a_join_and_disabled_by_a_reset() {
         (kubeadm::prepare_member(), true),
         (kubeadm::reset(), false),
     ] {
-        let world = World::new(&api, case.there);
-        world.run(&case, None).await.1.expect("the order succeeds");
-        let found = world.machine().unit("kubelet.service").enabled;
+        let env = TestEnv::new(&api, case.setup);
+        env.run(&case, None).await.1.expect("the order succeeds");
+        let found = env.machine().unit("kubelet.service").enabled;
         assert_eq!(found, enabled, "{}", case.action.kind());
     }
 }
@@ -145,16 +145,18 @@ async fn the_kubelet_is_enabled_by_a_join_and_disabled_by_a_reset() {
 /// Runs the case twice, then kills it before each of its effects and runs it again. Returns every difference from a single run.
 async fn violations(api: &FakeApi, case: &Case) -> Vec<String> {
     let name = format!("{} ({:?})", case.action.kind(), case.distribution);
-    let world = World::new(api, case.there);
-    let (whole, told) = world.run(case, None).await;
-    if let Err(problem) = &told {
+    let env = TestEnv::new(api, case.setup);
+    let (whole, result) = env.run(case, None).await;
+    if let Err(problem) = &result {
         return vec![format!("{name}: {problem}")];
     }
-    let state = world.state();
+    let state = env.state();
     let mut wrong = Vec::new();
-    let mut compare = |after: &str, again: Told, found: State| {
-        if again != told {
-            wrong.push(format!("{name}, {after}: {again:?} and not {told:?}"));
+    let mut compare = |after: &str, again: RunResult, found: State| {
+        if again != result {
+            wrong.push(format!(
+                "{name}, {after}: got {again:?}, expected {result:?}"
+            ));
         }
         let differences = differences(&state, &found);
         wrong.extend(
@@ -163,15 +165,15 @@ async fn violations(api: &FakeApi, case: &Case) -> Vec<String> {
                 .map(|it| format!("{name}, {after}: {it}")),
         );
     };
-    let (_, again) = world.run(case, None).await;
-    compare("run twice", again, world.state());
+    let (_, again) = env.run(case, None).await;
+    compare("run twice", again, env.state());
     for number in 0..whole.effects.len() {
-        let world = World::new(api, case.there);
-        let (killed, _) = world.run(case, Some(number)).await;
+        let env = TestEnv::new(api, case.setup);
+        let (killed, _) = env.run(case, Some(number)).await;
         assert!(killed.killed, "{name}: {:?}", killed.effects);
-        let (_, again) = world.run(case, None).await;
+        let (_, again) = env.run(case, None).await;
         let ahead = killed.effects.last().map_or("", String::as_str);
-        compare(&format!("killed ahead of {ahead:?}"), again, world.state());
+        compare(&format!("killed before {ahead:?}"), again, env.state());
     }
     wrong
 }

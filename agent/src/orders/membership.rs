@@ -1,7 +1,7 @@
-//! Membership changes of etcd, run on a healthy member for both distributions, over its API.
+//! Changes etcd's membership through the API of a healthy member, for both distributions.
 //!
-//! Each change reads linearizably, decides ([`add::decide`], [`promote::decide`], [`remove::decide`]: pure), makes one call, and
-//! reads again: whether a call whose reply was lost had its effect is seen in the list, never guessed.
+//! Each change does a linearizable read, makes a pure decision ([`add::decide`], [`promote::decide`], [`remove::decide`]), sends one call,
+//! and reads again. If a reply is lost, the member list shows whether the call took effect.
 
 pub mod add;
 pub(crate) mod before_stop;
@@ -22,12 +22,12 @@ use std::time::{Duration, Instant};
 
 /// A membership change waits for a disk write on a majority; etcd itself gives up after 7 s.
 const CALL_WITHIN: Duration = Duration::from_secs(8);
-/// Pause after "unhealthy cluster": the state that it waits for lasts up to 5 s, so asking more often gains nothing.
+/// Pause after "unhealthy cluster". That state lasts up to 5 s, so faster retries gain nothing.
 const REFUSED_PAUSE: Duration = Duration::from_millis(250);
-/// Pause after a call that a new leader or a restart will let pass.
-const PASSING_PAUSE: Duration = Duration::from_millis(200);
-/// How long such failures may last in a row: an election takes 2 s, a restart of the member 5 s.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// Pause after a transient failure, such as a leader election or a restart.
+const TRANSIENT_PAUSE: Duration = Duration::from_millis(200);
+/// How long transient failures may persist. An election takes 2 s, and a restart of the member 5 s.
+const RETRY_WITHIN: Duration = Duration::from_secs(15);
 
 /// The healthy member that a change is made through.
 pub struct Via {
@@ -36,18 +36,18 @@ pub struct Via {
     deadline: Instant,
 }
 
-/// Why a change did not come about.
+/// Why a change was not made.
 #[derive(Debug)]
-pub enum Ending {
+pub enum Abort {
     /// A precondition did not hold; nothing was changed.
     Refused(Problem),
     Failed(Problem),
 }
 
-/// What is counted and remembered between the tries of one order.
+/// The retry state of one order.
 #[derive(Default)]
-pub struct Tries {
-    /// Calls that etcd refused although the caller was to have waited for the right moment.
+pub struct Retries {
+    /// Calls that etcd rejected, although the caller should have waited until they were allowed.
     pub rejected: u32,
     failing_since: Option<Instant>,
 }
@@ -68,26 +68,26 @@ impl Via {
         }
     }
 
-    /// The members as of now: etcd 3.4 answers a list from memory, so that a linearizable read goes first. It proves a quorum, and
-    /// that this member has applied every change made before.
+    /// Returns the current members. etcd 3.4 serves the list from memory, so a linearizable read goes first. That proves that there is a
+    /// quorum and that this member has applied all earlier changes.
     async fn members(&self) -> Result<Vec<Member>, EtcdFailure> {
         self.client.linearizable_read().await?;
         self.client.member_list(true).await
     }
 
     /// Sleeps, unless the deadline comes first.
-    async fn pause(&self, pause: Duration, waiting_for: &Problem) -> Result<(), Ending> {
+    async fn pause(&self, pause: Duration, waiting_for: &Problem) -> Result<(), Abort> {
         if Instant::now() + pause >= self.deadline {
-            return Err(Ending::Failed(waiting_for.clone()));
+            return Err(Abort::Failed(waiting_for.clone()));
         }
         tokio::time::sleep(pause).await;
         Ok(())
     }
 }
 
-impl Tries {
+impl Retries {
     /// Reads the member list, and retries while the failure is transient.
-    async fn members(&mut self, via: &Via) -> Result<Vec<Member>, Ending> {
+    async fn members(&mut self, via: &Via) -> Result<Vec<Member>, Abort> {
         loop {
             match via.members().await {
                 Ok(members) => return Ok(members),
@@ -100,32 +100,30 @@ impl Tries {
         self.failing_since = None;
     }
 
-    /// Waits after a failure that passes by itself; ends the order after any other, or after too many in a row.
-    async fn after(&mut self, via: &Via, failure: &EtcdFailure) -> Result<(), Ending> {
+    /// Pauses after a transient failure. Fails the order after any other failure, or if transient ones persist.
+    async fn after(&mut self, via: &Via, failure: &EtcdFailure) -> Result<(), Abort> {
         let since = *self.failing_since.get_or_insert_with(Instant::now);
-        if !failure.passes() || since.elapsed() > PATIENCE {
-            return Err(Ending::Failed(failure.problem()));
+        if !failure.passes() || since.elapsed() > RETRY_WITHIN {
+            return Err(Abort::Failed(failure.problem()));
         }
-        via.pause(PASSING_PAUSE, &failure.problem()).await
+        via.pause(TRANSIENT_PAUSE, &failure.problem()).await
     }
 
-    /// Waits after a refusal by etcd's check of its own health.
-    async fn rejected(&mut self, via: &Via, failure: &EtcdFailure) -> Result<(), Ending> {
+    /// Pauses after etcd has rejected a call because of its own health check.
+    async fn rejected(&mut self, via: &Via, failure: &EtcdFailure) -> Result<(), Abort> {
         self.rejected += 1;
         via.pause(REFUSED_PAUSE, &failure.problem()).await
     }
 }
 
-/// The order's outcome, with the count of refused calls whatever it came to.
-fn outcome(ending: Result<OrderResult, Ending>, tries: &Tries) -> Outcome {
+/// Builds the order's outcome, which always includes the number of rejected calls.
+fn outcome(ending: Result<OrderResult, Abort>, tries: &Retries) -> Outcome {
     let (status, problem, result) = match ending {
         Ok(result) => (OrderStatus::Succeeded, None, result),
-        Err(Ending::Refused(problem)) => {
+        Err(Abort::Refused(problem)) => {
             (OrderStatus::Refused, Some(problem), OrderResult::default())
         }
-        Err(Ending::Failed(problem)) => {
-            (OrderStatus::Failed, Some(problem), OrderResult::default())
-        }
+        Err(Abort::Failed(problem)) => (OrderStatus::Failed, Some(problem), OrderResult::default()),
     };
     Outcome {
         result: OrderResult {
@@ -138,9 +136,9 @@ fn outcome(ending: Result<OrderResult, Ending>, tries: &Tries) -> Outcome {
     }
 }
 
-/// etcd stands still while it closes its streams to a member that it removes: for up to five seconds each, if they are full of what a
-/// dead machine has never acknowledged. The leader's are, and this runs beside the leader. A member that lives connects again at once.
-async fn let_go(context: &Context, peer_url: &str) {
+/// Closes the connections to a member before its removal. etcd stalls for up to five seconds per stream that is full of data that a dead
+/// peer never acknowledged. The leader's streams are, and this runs on the leader's node. A live member reconnects at once.
+async fn close_connections(context: &Context, peer_url: &str) {
     let Some((host, port)) = split_url(peer_url) else {
         return;
     };
@@ -149,12 +147,12 @@ async fn let_go(context: &Context, peer_url: &str) {
     };
     if let Err(problem) = kill_connections::end_connections(address, port).await {
         context.say(format!(
-            "etcd may stand still for some seconds, as its connections with {host} were not ended before: {problem}"
+            "etcd may stall for a few seconds, because its connections to {host} could not be closed: {problem}"
         ));
     }
 }
 
-/// "n1 (8e9e05c52164694d) https://10.0.0.1:2380", for errors.
+/// Formats a member for errors, as in "n1 8e9e05c52164694d https://10.0.0.1:2380".
 fn describe(member: &Member) -> String {
     let name = match member.name.as_str() {
         "" => "(not started)",
@@ -191,11 +189,11 @@ fn voters_differ(members: &[Member], expected: &[u64], peer_url: &str) -> Proble
     Problem::new(
         "voters-changed",
         format!(
-            "the cluster's voters are [{}], the order expects [{expected}]",
+            "etcd's voters are [{}], but the order expects [{expected}]",
             list(voters(members))
         ),
     )
     .at(peer_url)
-    .because("another change was made since the decision")
-    .next("plan again from the members as they are now")
+    .because("the membership changed after this step was planned")
+    .next("run `quorate plan` to review the current members")
 }

@@ -21,7 +21,7 @@ pub async fn stop(context: &Context, order: &StopNode) -> Done {
             Distro::Etcd => etcd::stop(context).await?,
         }
     }
-    // Last, so that a stop that was cut short is still seen as a node that runs.
+    // Write the marker last, so that the node still counts as running after an interrupted stop.
     markers::update(&context.paths, |marks| {
         marks.stopped.clone_from(&cluster.id)
     })?;
@@ -39,7 +39,7 @@ pub async fn start(context: &Context) -> Done {
     if node.load_balancer {
         load_balancer::start(context).await?;
     }
-    // Last: what was cut short is gone on with.
+    // Clear the marker last, so that an interrupted start is resumed.
     markers::update(&context.paths, |marks| marks.stopped.clear())?;
     Ok(Outcome::done())
 }

@@ -4,7 +4,7 @@ mod etcd;
 mod kubeadm;
 mod kubelet;
 
-use super::serving::unissued;
+use super::serving::issue_failed;
 use crate::context::{Context, Distro, Done};
 use crate::etcd::PEER_PORT;
 use crate::host::key_pair::{Pair, first_certificate};
@@ -22,9 +22,9 @@ pub async fn run(context: &Context, order: &RenewCertificates) -> Done {
     }
 }
 
-/// Whether a new certificate can be seen there. An etcd that was started without a quorum answers only other members until there is one, and
-/// no API server runs without it.
-fn answers(port: u16, without_quorum: bool) -> bool {
+/// Whether the certificate on this port can be verified. An etcd that started without a quorum answers only its peers until it has one, and
+/// the API server cannot run without etcd.
+fn is_verifiable(port: u16, without_quorum: bool) -> bool {
     !without_quorum || port == PEER_PORT
 }
 
@@ -32,7 +32,7 @@ fn is_older(info: &CertificateInfo, since: SystemTime) -> bool {
     info.issued < since
 }
 
-/// The pair's certificate, if the pair is there and older than that.
+/// Returns the pair's certificate if it exists and was issued before `since`.
 fn old(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInfo>, Problem> {
     let (certificate, _) = pair.read()?;
     if certificate.is_empty() {
@@ -42,8 +42,8 @@ fn old(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInfo>, Proble
     Ok(Some(info).filter(|info| is_older(info, since)))
 }
 
-/// As long as the present one was to last, unless said otherwise. Never as of before `since`, which is by the coordinator's clock: on a
-/// machine whose own is behind it would be renewed again and again.
+/// Reissues a certificate, by default with its current lifetime. It is never dated before `since`, which comes from the coordinator's
+/// clock. Otherwise a node whose clock is behind would renew it forever.
 fn reissue(
     authority: &Authority,
     certificate: &str,
@@ -58,7 +58,7 @@ fn reissue(
     let now = SystemTime::now().max(since);
     authority
         .reissue(certificate, key, &info.names, validity.unwrap_or(life), now)
-        .map_err(|error| unissued(&error))
+        .map_err(|error| issue_failed(&error))
 }
 
 fn renew_pair(
@@ -78,7 +78,7 @@ fn renew_pair(
 }
 
 fn unreadable(place: &Path) -> Problem {
-    Problem::new("certificate", "a certificate cannot be read")
+    Problem::new("certificate", "cannot parse the certificate")
         .at(place.display().to_string())
         .because("it was edited by hand, or the disk is damaged")
         .next("reset the node and join it again")

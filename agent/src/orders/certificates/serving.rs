@@ -17,7 +17,7 @@ pub async fn run(context: &Context, order: &SetServingNames) -> Done {
     let subject = Subject::of(context, context.distro()?)?;
     let (add, drop) = (parse(&order.names)?, parse(&order.drop)?);
     for serving in &subject.serving {
-        settle(context, &subject, serving, &add, &drop)?;
+        update_sans(context, &subject, serving, &add, &drop)?;
     }
     for serving in &subject.serving {
         verify::served(context, serving).await?;
@@ -25,8 +25,8 @@ pub async fn run(context: &Context, order: &SetServingNames) -> Done {
     Ok(Outcome::done())
 }
 
-/// Brings one pair to the wanted names; one that has them stays.
-fn settle(
+/// Reissues one certificate with the desired SANs, unless it already has them.
+fn update_sans(
     context: &Context,
     subject: &Subject,
     serving: &Serving,
@@ -37,22 +37,22 @@ fn settle(
     let place = serving.pair.certificate().display().to_string();
     let present = first_certificate(&certificate).ok_or_else(|| missing(&place))?;
     let wanted = names::wanted(&present.names, add, drop, &subject.own);
-    let sound = pair_matches(&certificate, &key)
+    let valid = pair_matches(&certificate, &key)
         && signed_by(&certificate, subject.authority.cert_pem()).unwrap_or(false);
-    if sound && names::same(&present.names, &wanted) {
+    if valid && names::same(&present.names, &wanted) {
         return Ok(());
     }
-    context.say(format!("{place}: now for {}", listed(&wanted)));
+    context.say(format!("reissuing {place} for {}", listed(&wanted)));
     let validity = subject.validity(&present);
     let issued = subject
         .authority
         .reissue(&certificate, &key, &wanted, validity, SystemTime::now())
-        .map_err(|error| unissued(&error).at(&place))?;
+        .map_err(|error| issue_failed(&error).at(&place))?;
     serving.pair.install(
         &context.paths,
         &issued.issued.cert_pem,
         &issued.key_pem,
-        subject.own_key,
+        subject.grant_key_access,
     )
 }
 
@@ -60,7 +60,7 @@ fn parse(names: &[String]) -> Result<Vec<Name>, Problem> {
     let parse = |name: &String| {
         Name::parse(name).map_err(|error| {
             Problem::new("name-invalid", error.to_string())
-                .next("use host names and addresses in the cluster file")
+                .next("use only valid host names and IP addresses in the cluster file")
         })
     };
     names.iter().map(parse).collect()
@@ -71,16 +71,16 @@ fn listed(names: &[Name]) -> String {
     texts.join(", ")
 }
 
-pub fn unissued(error: &PkiError) -> Problem {
+pub fn issue_failed(error: &PkiError) -> Problem {
     Problem::new(
         "certificates",
-        format!("cannot make a certificate: {error}"),
+        format!("cannot issue a certificate: {error}"),
     )
 }
 
 fn missing(place: &str) -> Problem {
-    Problem::new("not-prepared", "this member has no serving certificate")
+    Problem::new("not-prepared", "this node has no serving certificate")
         .at(place)
-        .because("an earlier step is missing, or the node was reset meanwhile")
-        .next("plan again: the missing step is then ordered")
+        .because("an earlier step has not run, or the node has been reset")
+        .next("run `quorate apply` again to repeat the missing step")
 }

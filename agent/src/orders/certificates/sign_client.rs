@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
 
-/// Kubernetes and etcd know no revocation of client certificates, so that their end is the only way out.
+/// Kubernetes and etcd cannot revoke client certificates, so access ends only when they expire.
 const MAX_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub async fn run(context: &Context, order: &SignClient) -> Done {
@@ -19,7 +19,7 @@ pub async fn run(context: &Context, order: &SignClient) -> Done {
     let authority = Authority::load(&certificate, &key).map_err(|error| {
         Problem::new(
             "authority-unusable",
-            format!("cannot sign with the cluster's certificate authority: {error}"),
+            format!("cannot sign with the cluster CA: {error}"),
         )
         .at(folder.display().to_string())
     })?;
@@ -38,10 +38,13 @@ fn sign(authority: &Authority, order: &SignClient, now: SystemTime) -> Done {
     if validity > MAX_VALIDITY {
         return Err(Problem::new(
             "validity-too-long",
-            format!("{} s is more than a year", order.validity_seconds),
+            format!(
+                "the requested validity of {} s exceeds one year",
+                order.validity_seconds
+            ),
         )
         .because("client certificates cannot be revoked")
-        .next("ask for a shorter one and renew it"));
+        .next("request a shorter validity, and renew the certificate before it expires"));
     }
     let leaf = Leaf {
         common_name: order.common_name.clone(),
@@ -56,7 +59,7 @@ fn sign(authority: &Authority, order: &SignClient, now: SystemTime) -> Done {
         .map_err(|error| {
             Problem::new("not-signed", error.to_string())
                 .at(&order.common_name)
-                .next("make a new key and request")
+                .next("create a new key and certificate signing request")
         })?;
     let mut outcome = Outcome::done();
     outcome.result.client_certificate_pem = issued.cert_pem;
@@ -70,7 +73,7 @@ mod tests {
     use quorate_pki::{KeyRequest, inspect_pem, pair_matches, signed_by};
 
     #[test]
-    fn a_user_gets_what_was_ordered_and_no_more() {
+    fn signs_only_the_requested_identity_and_validity() {
         let now = SystemTime::now();
         let authority = Authority::create("ca", 10 * MAX_VALIDITY, now).unwrap();
         let request = KeyRequest::generate().unwrap();

@@ -12,7 +12,7 @@ pub async fn run(context: &Context, order: &CreateAuthority) -> Done {
     claim(context)?;
     let cluster = context.cluster()?;
     if certificates::load(&context.paths, cluster)?.is_none() {
-        context.say("making the cluster's certificate authority");
+        context.say("creating the cluster CA");
         certificates::create(&context.paths, cluster)?;
     }
     markers::update(&context.paths, |marks| {

@@ -1,4 +1,4 @@
-//! Waits until the new member serves: a linearizable read through it, and its health endpoint.
+//! Waits until the new member serves a linearizable read and passes its health check.
 
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::{health, ownership, unit};

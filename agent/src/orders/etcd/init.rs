@@ -1,4 +1,4 @@
-//! Forms a cluster of one on the node that holds the authority.
+//! Bootstraps a single-member cluster on the node that holds the CA.
 
 use super::subject;
 use crate::context::{Context, Done, Outcome};

@@ -11,7 +11,7 @@ pub async fn run(context: &Context, order: &ExportJoinMaterial) -> Done {
     if !order.member {
         return Err(Problem::new(
             "order-misdirected",
-            "a cluster of etcd alone has no other nodes than members",
+            "a standalone etcd cluster has no workers",
         )
         .at(&order.for_node));
     }

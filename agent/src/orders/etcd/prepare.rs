@@ -1,4 +1,4 @@
-//! Everything of a join outside the membership change: the authority, the certificates, the unit. etcd itself stays down.
+//! Prepares a join before the membership change: installs the CA, the certificates and the unit. It does not start etcd.
 
 use super::join_material::{CA_CERTIFICATE, CA_KEY};
 use super::subject;
@@ -32,7 +32,7 @@ pub async fn run(context: &Context, order: &PrepareMember) -> Done {
     Ok(Outcome::done())
 }
 
-/// The authority from the sealed part, if it is whole and this cluster's.
+/// Returns the CA from the sealed part of the order, if it is complete and belongs to this cluster.
 fn received(material: &JoinMaterial, cluster: &ClusterConfig) -> Result<Authority, Problem> {
     let text = |name: &str| {
         let bytes = material.files.get(name).cloned().unwrap_or_default();

@@ -1,8 +1,8 @@
-//! Makes this member the only one of its cluster: etcd's quorum is lost for good or its data is bad, and an operator has said that
-//! what this member, or the snapshot that it holds, lacks is given up.
+//! Makes this member the only one of its cluster, after permanent quorum loss or data corruption. An operator has accepted the loss of any
+//! writes that are missing from this member or from its snapshot.
 //!
-//! The member's own options file says how far that has come ([`environment::recovered`]), so that a second delivery never makes a
-//! cluster anew that others may have joined meanwhile. Nothing is deleted: the data is copied aside before etcd may touch it.
+//! The member's environment file records the progress ([`environment::recovered`]), so a second delivery never forces a new cluster after
+//! others may have joined. Nothing is deleted: the data is backed up before etcd can modify it.
 
 use super::subject;
 use crate::context::{Context, Done, Outcome};
@@ -25,18 +25,18 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     let own_url = environment::peer_url(address);
     match environment::recovered(&text, recovery) {
         Recovered::Done => {}
-        Recovered::Forced => context.say("going on with the cluster of one"),
+        Recovered::Forced => context.say("resuming the recovery as a single-member cluster"),
         Recovered::No if order.snapshot.is_empty() => {
             service::stop(unit::NAME).await?;
             context.say(format!(
                 "keeping a copy of this member's data in {}",
-                aside(paths, recovery)?.display()
+                backup_dir(paths, recovery)?.display()
             ));
-            begin(paths, recovery)?;
+            force_new_cluster(paths, recovery)?;
         }
         Recovered::No => {
             let subject = (cluster.id.as_str(), node.name.as_str(), own_url.as_str());
-            put_back(context, subject, order).await?;
+            restore_snapshot(context, subject, order).await?;
         }
     }
     context.say("starting etcd as the only member of its cluster");
@@ -46,13 +46,13 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     alarms::clear(context, &EtcdAccess::required(paths)?).await?;
     if environment::recovered(&text, recovery) != Recovered::Done {
         alone(&client, &own_url).await?;
-        end(paths)?;
+        stop_forcing(paths)?;
     }
     Ok(Outcome::done())
 }
 
-/// Beside the data directory, or inside it if it is a mount point or a link: a restore renames the data, which needs one file system.
-fn aside(paths: &Paths, recovery: &str) -> Result<PathBuf, Problem> {
+/// The backup goes beside the data directory, or inside it if that is a mount point or a link: a restore renames within one file system.
+fn backup_dir(paths: &Paths, recovery: &str) -> Result<PathBuf, Problem> {
     let data = data_folder(paths);
     Ok(match files::is_relocated(&data)? {
         true => data.join(format!("before-{recovery}")),
@@ -60,15 +60,15 @@ fn aside(paths: &Paths, recovery: &str) -> Result<PathBuf, Problem> {
     })
 }
 
-/// etcd is stopped. From here on each of its starts makes a cluster of one.
-pub(super) fn begin(paths: &Paths, recovery: &str) -> Result<(), Problem> {
-    restore::keep_copy(&data_folder(paths), &aside(paths, recovery)?)?;
+/// Backs up the data and makes every later start force a new cluster. etcd must be stopped.
+pub(super) fn force_new_cluster(paths: &Paths, recovery: &str) -> Result<(), Problem> {
+    restore::keep_copy(&data_folder(paths), &backup_dir(paths, recovery)?)?;
     let file = environment_file(paths);
     let text = environment::forced(&files::read_text(&file)?, recovery);
     files::write_atomic(&file, text.as_bytes(), 0o644)
 }
 
-async fn put_back(
+async fn restore_snapshot(
     context: &Context,
     (cluster, name, peer_url): (&str, &str, &str),
     order: &RecoverMember,
@@ -81,7 +81,7 @@ async fn put_back(
     ));
     if !restorer.bumps {
         context.say(
-            "this version of etcd cannot raise the revision: clients that watch have to be started anew",
+            "this etcd version cannot bump the revision: restart all clients that use watches",
         );
     }
     service::stop(unit::NAME).await?;
@@ -98,14 +98,14 @@ async fn put_back(
     .await
 }
 
-/// etcd is stopped.
+/// Replaces the data with a restored snapshot. etcd must be stopped.
 pub(super) async fn from_snapshot(
     paths: &Paths,
     recovery: &str,
     restored: impl AsyncFnOnce(&Path) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let data = data_folder(paths);
-    restore::swap(&data, &aside(paths, recovery)?, restored).await?;
+    restore::swap(&data, &backup_dir(paths, recovery)?, restored).await?;
     data::make_folder(&data)?;
     data::give_tree_to_etcd(&data.join("member"))?;
     let file = environment_file(paths);
@@ -113,8 +113,8 @@ pub(super) async fn from_snapshot(
     files::write_atomic(&file, text.as_bytes(), 0o644)
 }
 
-/// Nobody has joined yet: from here on it starts as any member does.
-pub(super) fn end(paths: &Paths) -> Result<(), Problem> {
+/// Stops forcing a new cluster on each start. This must happen before another member joins.
+pub(super) fn stop_forcing(paths: &Paths) -> Result<(), Problem> {
     let file = environment_file(paths);
     let text = environment::unforced(&files::read_text(&file)?);
     files::write_atomic(&file, text.as_bytes(), 0o644)
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recoverys_id_is_no_path() {
+    fn a_recovery_id_cannot_be_a_path() {
         for (id, good) in [("01K9", true), ("", false), ("../x", false), ("a/b", false)] {
             assert_eq!(checked(id).is_ok(), good, "{id:?}");
         }

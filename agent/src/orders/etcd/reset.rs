@@ -1,5 +1,5 @@
-//! Takes this node's etcd member down and removes its data, options and certificates. The drop-in stays: without options the unit
-//! does nothing, and so the package cannot start an etcd of its own here.
+//! Stops this node's etcd member and removes its data, environment file and certificates. The systemd drop-in stays: without the
+//! environment file the unit does nothing, so the package cannot start its default etcd.
 
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::{data_folder, environment_file, unit};
@@ -9,26 +9,26 @@ use crate::state::markers;
 use quorate_proto::v1::{Problem, Reset};
 
 pub async fn run(context: &Context, order: &Reset) -> Done {
-    context.say(format!("taking this node's etcd down: {}", order.reason));
+    context.say(format!("resetting etcd on this node: {}", order.reason));
     let paths = &context.paths;
     let ours = [
         environment_file(paths),
         data_folder(paths).join("member"),
         paths.etcd_pki().join("ca.key"),
     ];
-    // Where there is none of these, an etcd that runs is somebody else's.
+    // If none of these exists, a running etcd does not belong to quorate.
     if ours.iter().any(|it| it.exists()) {
         service::stop_and_disable(unit::NAME).await?;
     }
     remove_files(paths)?;
-    // Last, so that a reset that was cut short is still seen as a node with a cluster on it.
+    // Clear the markers last, so that the node still reports its cluster after an interrupted reset.
     markers::update(paths, markers::forget_cluster)?;
     Ok(Outcome::done())
 }
 
 /// Both directories may be mount points or links, and may hold the administrator's files.
 fn remove_files(paths: &Paths) -> Result<(), Problem> {
-    // The options go first, because etcd does not start without them.
+    // The environment file goes first, because etcd does not start without it.
     files::remove(&environment_file(paths))?;
     files::remove_tree(&data_folder(paths).join("member"))?;
     files::remove_if_empty(&data_folder(paths));

@@ -1,4 +1,4 @@
-//! Starts a joiner's etcd with the members that it joins. It answers as a learner; promotion is another member's to do.
+//! Starts etcd on a joining node as a learner. Another member promotes it later.
 
 use super::subject;
 use crate::context::{Context, Done, Outcome};
@@ -23,7 +23,7 @@ pub async fn run(context: &Context, order: &StartMember) -> Done {
     Ok(Outcome::done())
 }
 
-/// etcd would refuse these with less helpful words, after a start.
+/// Validates the member list before the start, because etcd's own error is less helpful.
 fn check_members(members: &[MemberAddress], name: &str, own_url: &str) -> Result<(), Problem> {
     let listed = members
         .iter()
@@ -33,11 +33,11 @@ fn check_members(members: &[MemberAddress], name: &str, own_url: &str) -> Result
     }
     Err(Problem::new(
         "members-incomplete",
-        "the members to join do not include this node and another one",
+        "the initial cluster must list this node and at least one other member",
     )
     .at(format!("{name}={own_url}"))
     .because("the node's name or address differs from what was added to etcd")
-    .next("remove the learner and plan again"))
+    .next("remove the learner, then run `quorate apply` again"))
 }
 
 #[cfg(test)]
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_joiner_is_among_the_members() {
+    fn the_initial_cluster_must_list_this_node_and_another() {
         let member = |name: &str, url: &str| MemberAddress {
             name: name.into(),
             peer_url: url.into(),

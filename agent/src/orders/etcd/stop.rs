@@ -1,5 +1,5 @@
-//! Ends this node's etcd ahead of its removal, so that clients go elsewhere. Its data, options and place in the member list stay: it
-//! could be started again as it was.
+//! Stops this node's etcd before its removal, so that clients move to other members. Its data, environment file and membership are kept, so
+//! it can be started again.
 
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::{ownership, quiesce, unit};
@@ -9,8 +9,8 @@ use quorate_proto::v1::StopServing;
 
 pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
-    context.say(format!("ending this node's etcd: {}", order.reason));
-    // One that does not run, or does not come up, leads nobody.
+    context.say(format!("stopping etcd on this node: {}", order.reason));
+    // A member that is not running cannot be the leader.
     if !order.for_good && service::active_state(unit::NAME).await? == "active" {
         let via = Via::local(context)?;
         before_stop::require_quorum_of_others(&via).await?;

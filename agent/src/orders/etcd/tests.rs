@@ -1,8 +1,8 @@
-//! Certificates and options of this folder with real etcd processes: a member joins, and refuses to come back without its data.
+//! Tests the generated certificates and options, and recovery, with real etcd processes.
 
 use super::recover;
 use crate::etcd::restore::{self, Restorer};
-use crate::etcd::standalone::environment::{self, METRICS_PORT, Start};
+use crate::etcd::standalone::environment::{self, METRICS_PORT, Recovered, Start};
 use crate::etcd::standalone::{certificates, data_folder, environment_file};
 use crate::etcd::testing::{ETCD, require_etcd, unique_network};
 use crate::etcd::{EtcdAccess, EtcdClient, recovery};
@@ -55,8 +55,7 @@ impl Node {
         }
     }
 
-    /// As the unit would: the file's options in the environment, with paths below this node's root, and without the listeners that
-    /// all members have in common.
+    /// Starts etcd as the unit would, but with paths below this node's root and without the listeners that all members would share.
     fn start(&self, options: &str) -> Process {
         files::make_folder(&data_folder(&self.paths()), 0o700).unwrap();
         let root = self.root.path().display();
@@ -104,7 +103,7 @@ fn cluster() -> ClusterConfig {
     }
 }
 
-/// Nodes on loopback addresses of their own, with certificates under one CA.
+/// Creates nodes on separate loopback addresses, with certificates from one CA.
 fn nodes<const N: usize>() -> [Node; N] {
     require_etcd();
     let (cluster, (a, b)) = (cluster(), unique_network());
@@ -125,7 +124,7 @@ fn render(node: &Node, start: Start, initial: &[MemberAddress]) -> String {
 }
 
 #[tokio::test]
-async fn members_by_our_certificates_and_options() {
+async fn a_member_joins_and_refuses_to_restart_without_its_data() {
     let [first, second] = nodes();
 
     let options = render(&first, Start::New, &[first.member()]);
@@ -135,7 +134,7 @@ async fn members_by_our_certificates_and_options() {
     let health = plain_get(&host, METRICS_PORT, "/health", CALL_WITHIN).await;
     assert!(health.unwrap().success());
 
-    // The first comes back with the options of a settled member as well.
+    // The first member also restarts with the options of an established member.
     drop(first_process);
     first_process = first.start(&environment::settled(&options));
     first.wait_until_it_answers().await;
@@ -153,24 +152,20 @@ async fn members_by_our_certificates_and_options() {
         assert!(since.elapsed() < STARTS_WITHIN);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    // The promotion reaches the member itself a moment after the one that was asked for it.
-    let through_second = second.client();
-    while let Err(failure) = through_second.linearizable_read().await {
-        assert!(since.elapsed() < STARTS_WITHIN, "{}", failure.problem());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    // The promoted member learns of its promotion shortly after the member that handled the call.
+    serves(&second).await;
 
-    // Its data is lost: it ends at once, and does not come back as a member that has forgotten what it voted for.
+    // After losing its data, the member exits at once instead of rejoining without its voting history.
     drop(second_process);
     std::fs::remove_dir_all(data_folder(&second.paths())).unwrap();
-    let mut forgetful = second.start(&environment::settled(&options));
-    let ended = tokio::task::spawn_blocking(move || forgetful.0.wait());
+    let mut wiped = second.start(&environment::settled(&options));
+    let ended = tokio::task::spawn_blocking(move || wiped.0.wait());
     let status = tokio::time::timeout(STARTS_WITHIN, ended).await;
     assert!(!status.unwrap().unwrap().unwrap().success());
     drop(first_process);
 }
 
-/// Killed after each effect: what is on disk then is gone on with, and nothing is forced a second time.
+/// Recovery resumes from the state on disk after a kill at each step, and never forces a new cluster again once it is done.
 #[tokio::test]
 pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let [first, second] = nodes();
@@ -179,10 +174,10 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let file = environment_file(&paths);
     files::write_atomic(&file, environment::settled(&options).as_bytes(), 0o644).unwrap();
     let text = || files::read_text(&file).unwrap();
-    let refused = recover::begin(&paths, "r1").unwrap_err();
+    let refused = recover::force_new_cluster(&paths, "r1").unwrap_err();
     assert_eq!(refused.code, "etcd-data-missing");
 
-    // Two voters; the second dies for good, and the quorum with it.
+    // One of two voters dies permanently, so the quorum is lost.
     let process = first.start(&options);
     first.wait_until_it_answers().await;
     let client = first.client();
@@ -204,13 +199,10 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     drop(process);
 
     let copy = paths.at("/var/lib/etcd/quorate.before-r1");
-    recover::begin(&paths, "r1").unwrap();
+    recover::force_new_cluster(&paths, "r1").unwrap();
     assert!(copy.join("member/snap/db").exists() && data_folder(&paths).join("member").exists());
-    assert_eq!(
-        environment::recovered(&text(), "r1"),
-        environment::Recovered::Forced
-    );
-    // Killed before the end, it starts with force again: as long as nobody has joined that changes nothing.
+    assert_eq!(environment::recovered(&text(), "r1"), Recovered::Forced);
+    // If killed before the last step, it forces a new cluster again. That is harmless until another member joins.
     let own_url = first.member().peer_url;
     for _ in 0..2 {
         let process = first.start(&text());
@@ -218,12 +210,9 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
         recovery::alone(&first.client(), &own_url).await.unwrap();
         drop(process);
     }
-    recover::end(&paths).unwrap();
-    recover::end(&paths).unwrap();
-    assert_eq!(
-        environment::recovered(&text(), "r1"),
-        environment::Recovered::Done
-    );
+    recover::stop_forcing(&paths).unwrap();
+    recover::stop_forcing(&paths).unwrap();
+    assert_eq!(environment::recovered(&text(), "r1"), Recovered::Done);
     let process = first.start(&text());
     serves(&first).await;
     let members = first.client().member_list(false).await.unwrap();
@@ -231,9 +220,9 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     drop(process);
 }
 
-/// Back to what was saved, in the data folder of another time: killed after each effect, it is put back once.
+/// Restores a snapshot over existing data. Repeating the restore is safe.
 #[tokio::test]
-async fn a_member_goes_back_to_a_snapshot() {
+async fn a_member_is_restored_from_a_snapshot() {
     let [node] = nodes();
     let paths = node.paths();
     let options = render(&node, Start::New, &[node.member()]);
@@ -262,7 +251,7 @@ async fn a_member_goes_back_to_a_snapshot() {
         peer_url: &url,
         token: "test-cluster-r1",
     };
-    // Bytes that do not match etcd's digest change nothing.
+    // A snapshot that fails etcd's hash check changes nothing.
     let damaged = paths.at("/damaged.db");
     let mut wrong = bytes.clone();
     wrong[5_000] ^= 1;
@@ -272,20 +261,14 @@ async fn a_member_goes_back_to_a_snapshot() {
     });
     assert_eq!(refused.await.unwrap_err().code, "snapshot-not-restored");
     assert!(data_folder(&paths).join("member").exists());
-    assert_eq!(
-        environment::recovered(&text(), "r1"),
-        environment::Recovered::No
-    );
+    assert_eq!(environment::recovered(&text(), "r1"), Recovered::No);
 
     for _ in 0..2 {
         let restoring = recover::from_snapshot(&paths, "r1", async |folder: &std::path::Path| {
             restorer.restore(&saved, &member, folder).await
         });
         restoring.await.unwrap();
-        assert_eq!(
-            environment::recovered(&text(), "r1"),
-            environment::Recovered::Done
-        );
+        assert_eq!(environment::recovered(&text(), "r1"), Recovered::Done);
         let process = node.start(&text());
         serves(&node).await;
         let now = node.client().status().await.unwrap().header.unwrap();

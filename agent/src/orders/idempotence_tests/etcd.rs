@@ -1,7 +1,7 @@
 //! Cases for standalone etcd members and load balancers.
 
-use super::fake_machine::MAY_GO;
-use super::harness::{Case, World, case, cluster, member};
+use super::fake_machine::STORAGE_CHECK;
+use super::harness::{Case, TestEnv, case, cluster, member};
 use crate::etcd::standalone::certificates;
 use crate::host::files;
 use crate::orders::etcd::join_material::{CA_CERTIFICATE, CA_KEY};
@@ -29,7 +29,7 @@ pub fn export() -> Case {
         for_node: "n2".into(),
         member: true,
     };
-    case(Etcd, Action::ExportJoinMaterial(order), has_authority)
+    case(Etcd, Action::ExportJoinMaterial(order), has_ca)
 }
 
 pub fn sign_client() -> Case {
@@ -39,12 +39,12 @@ pub fn sign_client() -> Case {
         organization: Vec::new(),
         validity_seconds: 3600,
     };
-    case(Etcd, Action::SignClient(order), has_authority)
+    case(Etcd, Action::SignClient(order), has_ca)
 }
 
-fn has_authority(world: &World<'_>) {
-    world.belongs(|_| {});
-    certificates::create(&world.paths, &cluster(Etcd)).expect("an authority");
+fn has_ca(env: &TestEnv<'_>) {
+    env.belongs(|_| {});
+    certificates::create(&env.paths, &cluster(Etcd)).expect("a CA");
 }
 
 pub fn set_serving_names() -> Case {
@@ -63,19 +63,19 @@ pub fn renew_certificates() -> Case {
     case(Etcd, Action::RenewCertificates(order), has_certificates)
 }
 
-fn has_certificates(world: &World<'_>) {
-    has_authority(world);
+fn has_certificates(env: &TestEnv<'_>) {
+    has_ca(env);
     let (cluster, node) = (cluster(Etcd), member());
-    let ca = certificates::required(&world.paths, &cluster).expect("a CA");
-    certificates::ensure(&world.paths, &ca, &cluster, &node, [10, 0, 0, 1].into()).expect("issued");
-    world.runs(UNIT);
+    let ca = certificates::required(&env.paths, &cluster).expect("a CA");
+    certificates::ensure(&env.paths, &ca, &cluster, &node, [10, 0, 0, 1].into()).expect("issued");
+    env.runs(UNIT);
 }
 
-/// The package has enabled its unit.
+/// The etcd package has already enabled its unit.
 pub fn prepare_member() -> Case {
     let elsewhere = tempfile::tempdir().expect("a folder");
     let paths = Paths::under(elsewhere.path());
-    certificates::create(&paths, &cluster(Etcd)).expect("an authority");
+    certificates::create(&paths, &cluster(Etcd)).expect("a CA");
     let file = |name: &str| {
         let bytes = files::read(&paths.etcd_pki().join(name));
         (name.to_owned(), bytes.expect("written"))
@@ -86,26 +86,26 @@ pub fn prepare_member() -> Case {
             files: [file(CA_CERTIFICATE), file(CA_KEY)].into(),
             ..JoinMaterial::default()
         }),
-        ..case(Etcd, Action::PrepareMember(order), |world| {
-            world.machine().unit(UNIT).enabled = true;
+        ..case(Etcd, Action::PrepareMember(order), |env| {
+            env.machine().unit(UNIT).enabled = true;
         })
     }
 }
 
-/// A member that is a load balancer too.
-fn runs_both(world: &World<'_>) {
-    world.write("/etc/quorate/etcd/etcd.env", "ETCD_NAME=n1\n");
-    world.write("/etc/quorate/etcd/pki/ca.crt", "of the cluster");
-    world.write("/var/lib/etcd/quorate/member/snap/db", "data");
-    world.runs(UNIT);
-    runs_balancer(world);
+/// Sets up a member that is also a load balancer.
+fn runs_both(env: &TestEnv<'_>) {
+    env.write("/etc/quorate/etcd/etcd.env", "ETCD_NAME=n1\n");
+    env.write("/etc/quorate/etcd/pki/ca.crt", "of the cluster");
+    env.write("/var/lib/etcd/quorate/member/snap/db", "data");
+    env.runs(UNIT);
+    runs_balancer(env);
 }
 
-fn runs_balancer(world: &World<'_>) {
-    world.belongs(|marks| marks.load_balancer = "d".to_owned());
-    world.write("/etc/haproxy/haproxy.cfg", "global\n");
-    world.write("/var/lib/haproxy/quorate-servers", "1\n");
-    world.runs(BALANCER);
+fn runs_balancer(env: &TestEnv<'_>) {
+    env.belongs(|marks| marks.load_balancer = "d".to_owned());
+    env.write("/etc/haproxy/haproxy.cfg", "global\n");
+    env.write("/var/lib/haproxy/quorate-servers", "1\n");
+    env.runs(BALANCER);
 }
 
 fn with_balancer(mut case: Case, member: bool) -> Case {
@@ -115,7 +115,7 @@ fn with_balancer(mut case: Case, member: bool) -> Case {
 
 pub fn reset() -> Case {
     let order = Reset {
-        reason: "it leaves".into(),
+        reason: "node removal".into(),
         load_balancer: true,
     };
     with_balancer(case(Etcd, Action::Reset(order), runs_both), true)
@@ -131,25 +131,25 @@ pub fn stop_serving() -> Case {
 
 pub fn stop_node() -> Case {
     let order = StopNode {
-        reason: "the power goes".into(),
+        reason: "maintenance".into(),
     };
     with_balancer(case(Etcd, Action::StopNode(order), runs_both), true)
 }
 
 pub fn start_node() -> Case {
-    let there = |world: &World<'_>| {
-        world.belongs(|marks| {
+    let setup = |env: &TestEnv<'_>| {
+        env.belongs(|marks| {
             marks.load_balancer = "d".to_owned();
             marks.stopped.clone_from(&marks.cluster_id);
         });
-        world.write("/etc/haproxy/haproxy.cfg", "global\n");
-        world.machine().unit(BALANCER).enabled = false;
+        env.write("/etc/haproxy/haproxy.cfg", "global\n");
+        env.machine().unit(BALANCER).enabled = false;
     };
-    let order = case(Etcd, Action::StartNode(StartNode {}), there);
+    let order = case(Etcd, Action::StartNode(StartNode {}), setup);
     with_balancer(order, false)
 }
 
-/// Killed once it is down, it only brings back.
+/// If the order is killed while the service is down, the second run only restarts it.
 pub fn take_down() -> Case {
     let order = TakeDown {
         part: DrillPart::LoadBalancer as i32,
@@ -161,7 +161,7 @@ pub fn take_down() -> Case {
 
 pub fn check_storage() -> Case {
     let command = StorageCommand {
-        words: vec![MAY_GO.to_owned()],
+        words: vec![STORAGE_CHECK.to_owned()],
     };
     let order = CheckStorage {
         node: "n1".into(),
@@ -171,7 +171,7 @@ pub fn check_storage() -> Case {
     case(Etcd, Action::CheckStorage(order), |_| {})
 }
 
-/// In the place of what a person has written.
+/// Replaces a configuration that an administrator wrote.
 pub fn configure_load_balancer() -> Case {
     let order = ConfigureLoadBalancer {
         digest: "sha256:0a".into(),
@@ -187,10 +187,10 @@ pub fn configure_load_balancer() -> Case {
         }],
         stats_port: 8404,
     };
-    let there = |world: &World<'_>| {
-        world.write("/etc/haproxy/haproxy.cfg", "global\n");
-        world.runs(BALANCER);
+    let setup = |env: &TestEnv<'_>| {
+        env.write("/etc/haproxy/haproxy.cfg", "global\n");
+        env.runs(BALANCER);
     };
-    let order = case(Etcd, Action::ConfigureLoadBalancer(order), there);
+    let order = case(Etcd, Action::ConfigureLoadBalancer(order), setup);
     with_balancer(order, false)
 }

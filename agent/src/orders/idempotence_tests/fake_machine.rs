@@ -19,34 +19,34 @@ pub const NO_SWAP: &str = "Filename Type Size Used Priority\n";
 const SWAP: &str = "/dev/sda2 partition 1 0 -2\n";
 const ETCD_METRICS: &str = "etcd_server_id{server_id=\"7\"} 1\netcd_server_has_leader 1\n\
     etcd_server_leader_changes_seen_total 1\netcd_server_proposals_pending 0\n";
-/// An operator's own program.
-pub const MAY_GO: &str = "/usr/local/bin/may-go";
+/// A storage check command that an operator provides.
+pub const STORAGE_CHECK: &str = "/usr/local/bin/may-go";
 
 #[derive(Clone, Debug, Default)]
 pub struct Unit {
     pub enabled: bool,
     pub active: bool,
-    /// Its configuration, as it was at its start.
-    runs_by: String,
+    /// The configuration that the unit read when it started.
+    loaded_config: String,
 }
 
 #[derive(Default)]
 pub struct Machine {
     root: PathBuf,
-    /// As dpkg-query lists them.
+    /// In the output format of dpkg-query.
     pub packages: &'static str,
     pub units: BTreeMap<String, Unit>,
     pub containers: BTreeSet<String>,
-    /// By tag, and whether they are pinned.
+    /// Whether each image is pinned, by tag.
     images: BTreeMap<String, bool>,
-    /// What kubectl and kubeadm have done to the cluster.
+    /// The changes that kubectl and kubeadm have made to the cluster.
     done: BTreeMap<String, String>,
-    /// The files of systemd's folder, and the table of file systems, as systemd has read them.
+    /// The unit files and fstab as systemd last loaded them.
     known: (String, String),
     starts: usize,
 }
 
-/// Whether a command line only asks. Programs that are not there count as such.
+/// Whether a command is read-only. Programs that the fake machine lacks count as read-only.
 pub fn only_reads(words: &[&str]) -> bool {
     match words {
         ["systemctl", "show", ..]
@@ -68,7 +68,7 @@ impl Machine {
         }
     }
 
-    /// `None`: there is no such program.
+    /// Runs a command. Returns `None` if the program does not exist.
     pub fn play(&mut self, words: &[&str], input: &str) -> Option<Output> {
         let said = match words {
             ["systemctl", rest @ ..] => self.systemctl(rest),
@@ -76,7 +76,7 @@ impl Machine {
             ["swapoff", ..] => self.write(SWAPS, NO_SWAP),
             ["dpkg-query", ..] => self.packages.to_owned(),
             ["containerd", "--version"] => "containerd containerd.io 1.7.24 x\n".to_owned(),
-            ["containerd" | "/usr/sbin/haproxy" | MAY_GO, ..] => String::new(),
+            ["containerd" | "/usr/sbin/haproxy" | STORAGE_CHECK, ..] => String::new(),
             ["ctr", "--namespace", "k8s.io", rest @ ..] | ["ctr", rest @ ..] => self.ctr(rest),
             ["kubeadm", rest @ ..] => return Some(self.kubeadm(rest)),
             ["kubectl", _, _, _, _, "rollout", ..] => String::new(),
@@ -89,7 +89,7 @@ impl Machine {
         Some(Output::fake(0, said))
     }
 
-    /// All that an order may leave here, in words.
+    /// Describes all state that an order can change on the machine.
     pub fn state(&self) -> BTreeMap<String, String> {
         let line = |kind: &str, name: &dyn Display, is: String| (format!("{kind} {name}"), is);
         let units = self.units.iter();
@@ -109,7 +109,7 @@ impl Machine {
         self.units.entry(name.to_owned()).or_default()
     }
 
-    /// As a boot does, or `systemctl daemon-reload`.
+    /// Loads the unit files and fstab, as a boot or `systemctl daemon-reload` does.
     pub fn read(&mut self) {
         self.known = (self.unit_files(), self.text("etc/fstab"));
     }
@@ -155,7 +155,7 @@ impl Machine {
                 }
             }
             ["restart" | "reload", unit] => self.start(unit),
-            // Made for the moment.
+            // Timers are transient units.
             ["stop", unit] if unit.ends_with(".timer") => {
                 self.units.remove(*unit);
             }
@@ -180,22 +180,22 @@ impl Machine {
             "ActiveState" => (known.is_some_and(|it| it.active), "active", "inactive"),
             "NeedDaemonReload" => (self.is_read(), "no", "yes"),
             "ActiveEnterTimestampMonotonic" | "NRestarts" => return "",
-            _ => panic!("no unit's {name} is known"),
+            _ => panic!("unknown unit property {name}"),
         };
         if is { yes } else { no }
     }
 
     pub fn start(&mut self, name: &str) {
         self.starts += 1;
-        // With the next unit that starts systemd turns on what it has read of swap.
+        // Whenever a unit starts, systemd activates the swap entries that it has loaded.
         let turned_on = |line: &str| line.ends_with(" swap sw 0 0") && !line.starts_with('#');
         if self.known.1.lines().any(turned_on) {
             self.write(SWAPS, &format!("{NO_SWAP}{SWAP}"));
         }
         let place = CONFIGURATIONS.iter().find(|it| it.0 == name);
-        let runs_by = place.map(|it| self.text(it.1)).unwrap_or_default();
+        let loaded_config = place.map(|it| self.text(it.1)).unwrap_or_default();
         let unit = self.unit(name);
-        (unit.active, unit.runs_by) = (true, runs_by);
+        (unit.active, unit.loaded_config) = (true, loaded_config);
     }
 
     fn set_timer(&mut self, words: &[&str]) -> String {
@@ -227,7 +227,7 @@ impl Machine {
                 self.images.insert((*tag).to_owned(), true);
                 String::new()
             }
-            // None of a control plane's are here.
+            // The fake machine runs no control plane containers.
             ["containers", "ls", "--quiet", filter, _] if filter.contains("!=etcd") => {
                 lines(self.containers.iter())
             }
@@ -350,7 +350,7 @@ impl Machine {
         self.start("kubelet.service");
     }
 
-    /// What HAProxy answers on its runtime socket; nothing if it does not run.
+    /// Answers a command on HAProxy's runtime socket. The answer is empty if HAProxy is not running.
     pub fn haproxy(&self, command: &str) -> String {
         let unit = self.units.get("haproxy.service");
         let Some(unit) = unit.filter(|it| it.active) else {
@@ -358,13 +358,13 @@ impl Machine {
         };
         match command.trim() {
             "show info" => format!("Pid: {}\n", self.starts),
-            "show stat" => table(&unit.runs_by),
+            "show stat" => table(&unit.loaded_config),
             _ => String::new(),
         }
     }
 }
 
-/// Files and links, those of its folders among them.
+/// Lists files and links recursively.
 pub fn below(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let mut found: Vec<PathBuf> = entries.map(|it| it.path()).collect();
@@ -376,7 +376,7 @@ pub fn below(folder: &Path) -> Vec<PathBuf> {
     parts.flatten().collect()
 }
 
-/// As kubeadm does: what is there stays.
+/// Creates a file unless it exists, as kubeadm does.
 fn make(path: &Path) {
     if !path.exists() {
         fs::create_dir_all(path.parent().expect("a folder")).expect("made");
@@ -391,7 +391,7 @@ fn lines(all: impl Iterator<Item = impl Display>) -> String {
     all.map(|it| format!("{it}\n")).collect()
 }
 
-/// HAProxy's table of what a configuration says.
+/// Renders HAProxy's `show stat` table for a configuration.
 fn table(configuration: &str) -> String {
     let mut table = "# pxname,svname,status,type,check_status\n".to_owned();
     let mut proxy = "";

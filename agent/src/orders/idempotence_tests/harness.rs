@@ -32,28 +32,28 @@ use tokio::net::UnixListener;
 use tokio_util::task::AbortOnDropHandle;
 
 const CLUSTER: &str = "01JD0000000000000000000000";
-/// Each write is synced, which costs nothing there.
+/// Every write is synced, which is free on tmpfs.
 const IN_MEMORY: &str = "/dev/shm";
-/// What lasts until the next boot only, and a memory of what could be read again.
-const PASSING: [&str; 2] = ["run/", "var/lib/quorate-agent/programs.json"];
+/// Runtime files and a cache, which comparisons ignore.
+const IGNORED: [&str; 2] = ["run/", "var/lib/quorate-agent/programs.json"];
 
-/// An order, and what it finds.
+/// An order and its initial state.
 pub struct Case {
     pub distribution: Distribution,
     pub node: NodeConfig,
     pub material: Option<JoinMaterial>,
     pub action: Action,
-    pub there: fn(&World<'_>),
+    pub setup: fn(&TestEnv<'_>),
 }
 
-/// For a member of the cluster.
-pub fn case(distribution: Distribution, action: Action, there: fn(&World<'_>)) -> Case {
+/// Builds a case that runs on a member.
+pub fn case(distribution: Distribution, action: Action, setup: fn(&TestEnv<'_>)) -> Case {
     Case {
         distribution,
         node: member(),
         material: None,
         action,
-        there,
+        setup,
     }
 }
 
@@ -79,13 +79,13 @@ pub fn cluster(distribution: Distribution) -> ClusterConfig {
     }
 }
 
-/// Status and names of the secrets that an order ended with; the secrets are others each time.
-pub type Told = Result<(i32, Vec<String>), Problem>;
+/// An order's status and the names of its secrets. The values of the secrets differ between runs.
+pub type RunResult = Result<(i32, Vec<String>), Problem>;
 
-/// What is there, by where it is.
+/// The content of each file, unit and object, by path or name.
 pub type State = BTreeMap<String, String>;
 
-pub struct World<'a> {
+pub struct TestEnv<'a> {
     root: tempfile::TempDir,
     pub paths: Paths,
     pub api: &'a FakeApi,
@@ -93,9 +93,9 @@ pub struct World<'a> {
     _haproxy: AbortOnDropHandle<()>,
 }
 
-impl<'a> World<'a> {
-    /// The cluster's objects of an earlier one are gone.
-    pub fn new(api: &'a FakeApi, there: fn(&World<'_>)) -> Self {
+impl<'a> TestEnv<'a> {
+    /// Also deletes the API objects of the previous fixture.
+    pub fn new(api: &'a FakeApi, setup: fn(&TestEnv<'_>)) -> Self {
         for path in api.all().keys() {
             api.remove(path);
         }
@@ -110,16 +110,16 @@ impl<'a> World<'a> {
         fs::create_dir_all(socket.parent().expect("a folder")).expect("made");
         let listener = UnixListener::bind(&socket).expect("a socket");
         let haproxy = tokio::spawn(answer(listener, machine.clone()));
-        let world = World {
+        let env = TestEnv {
             root,
             paths,
             api,
             machine,
             _haproxy: AbortOnDropHandle::new(haproxy),
         };
-        there(&world);
-        world.machine().read();
-        world
+        setup(&env);
+        env.machine().read();
+        env
     }
 
     pub fn machine(&self) -> MutexGuard<'_, Machine> {
@@ -132,23 +132,23 @@ impl<'a> World<'a> {
         fs::write(path, text).expect("written");
     }
 
-    /// This node belongs to the cluster.
+    /// Records that this node belongs to the cluster.
     pub fn belongs(&self, more: fn(&mut Marks)) {
         let belongs = |marks: &mut Marks| {
             marks.cluster_id = CLUSTER.to_owned();
             more(marks);
         };
-        markers::update(&self.paths, belongs).expect("marks");
+        markers::update(&self.paths, belongs).expect("markers");
     }
 
-    /// A unit that runs, now and after a boot.
+    /// Enables and starts a unit.
     pub fn runs(&self, unit: &str) {
         let mut machine = self.machine();
         machine.unit(unit).enabled = true;
         machine.start(unit);
     }
 
-    /// The API server's administrator is here.
+    /// Installs a control plane's kubeconfigs for the fake API server.
     pub fn control_plane(&self) {
         for name in ["admin.conf", "controller-manager.conf"] {
             let file = self.api.paths.kubernetes().join(name);
@@ -157,8 +157,8 @@ impl<'a> World<'a> {
         }
     }
 
-    /// `killed_at`: the number of the effect that does not happen any more.
-    pub async fn run(&self, case: &Case, killed_at: Option<usize>) -> (Seen, Told) {
+    /// `killed_at` is the index of the effect before which the order is killed.
+    pub async fn run(&self, case: &Case, killed_at: Option<usize>) -> (Seen, RunResult) {
         let artifacts = self.artifacts(&case.action);
         let artifacts: Vec<(&str, &str)> = artifacts
             .iter()
@@ -187,9 +187,9 @@ impl<'a> World<'a> {
         fault_injection::fake_servers(Box::new(move |port, request| {
             machine.lock().expect("lock").serve(port, request)
         }));
-        let done = caught(Box::pin(orders::execute(&context))).await;
+        let done = catch_kill(Box::pin(orders::execute(&context))).await;
         let seen = fault_injection::end();
-        let told: Told = match done {
+        let result: RunResult = match done {
             Ok(done) => done.map(|outcome| {
                 let sealed = outcome.sealed.unwrap_or_default();
                 (
@@ -200,10 +200,10 @@ impl<'a> World<'a> {
             Err(_) if seen.killed => Err(Problem::new("killed", "killed")),
             Err(panic) => resume_unwind(panic),
         };
-        (seen, told)
+        (seen, result)
     }
 
-    /// Digest and place of each that the order names. A program holds its name, an archive its tags.
+    /// Writes the order's artifacts and returns their digests and paths. A binary contains its name, and an image archive its tags.
     fn artifacts(&self, action: &Action) -> Vec<(String, String)> {
         let Action::Install(install) = action else {
             return Vec::new();
@@ -221,19 +221,19 @@ impl<'a> World<'a> {
         install.artifacts.iter().map(place).collect()
     }
 
-    /// Everything that an order may have changed.
+    /// Captures everything that an order may have changed.
     pub fn state(&self) -> State {
         let mut state = self.machine().state();
         let root = self.root.path();
         for path in below(root) {
             let name = path.strip_prefix(root).expect("below it");
             let name = name.display().to_string();
-            if !PASSING.iter().any(|it| name.starts_with(it)) {
+            if !IGNORED.iter().any(|it| name.starts_with(it)) {
                 state.insert(name, content(&path, root));
             }
         }
         for (path, mut object) in self.api.all() {
-            // Written once more is not another object.
+            // Rewriting an object with the same content is not a difference.
             let metadata = object.pointer_mut("/metadata");
             if let Some(metadata) = metadata.and_then(Value::as_object_mut) {
                 metadata.remove("resourceVersion");
@@ -244,7 +244,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// Where two states are not the same.
+/// Lists the differences between two states.
 pub fn differences(expected: &State, found: &State) -> Vec<String> {
     let places: BTreeSet<&String> = expected.keys().chain(found.keys()).collect();
     let different = places
@@ -253,12 +253,12 @@ pub fn differences(expected: &State, found: &State) -> Vec<String> {
     different
         .map(|it| {
             let (expected, found) = (expected.get(it), found.get(it));
-            format!("{it}: {found:?} and not {expected:?}")
+            format!("{it}: got {found:?}, expected {expected:?}")
         })
         .collect()
 }
 
-/// Mode and text; of keys and certificates what is the same each time.
+/// Describes a file by mode and text. For keys and certificates, it includes only what is stable between runs.
 fn content(path: &Path, root: &Path) -> String {
     let mode = fs::metadata(path).expect("there").permissions().mode() & 0o777;
     let text = fs::read(path).expect("read");
@@ -279,8 +279,8 @@ fn content(path: &Path, root: &Path) -> String {
     format!("{mode:o} {said}")
 }
 
-/// A kill is a panic, after which nothing of the order goes on.
-async fn caught(
+/// Catches the panic that simulates a kill, and stops polling the order.
+async fn catch_kill(
     mut work: Pin<Box<impl Future<Output = Done>>>,
 ) -> Result<Done, Box<dyn Any + Send>> {
     let polled = std::future::poll_fn(|context| {

@@ -1,7 +1,7 @@
 //! Cases for kubeadm nodes, from installation to reset.
 
 use super::fake_machine::NO_SWAP;
-use super::harness::{Case, World, case};
+use super::harness::{Case, TestEnv, case};
 use crate::kube::kubeconfig::with_server;
 use crate::kube::objects::nodes;
 use crate::kube::testing::kubeconfig_for;
@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 
 const KUBELET: &str = "kubelet.service";
 const CONTAINERD: &str = "containerd.service";
-/// As dpkg-query lists what is installed.
+/// Installed packages in the output format of dpkg-query.
 const CONTAINERD_ALONE: &str = "containerd\t1.7.24-1\tinstall\tinstalled\t\n";
 const ALL_PACKAGES: &str = "\
 containerd\t1.7.24-1\tinstall\tinstalled\t
@@ -33,7 +33,7 @@ fn worker(mut case: Case) -> Case {
     case
 }
 
-fn install(artifacts: Vec<ArtifactRef>, there: fn(&World<'_>)) -> Case {
+fn install(artifacts: Vec<ArtifactRef>, setup: fn(&TestEnv<'_>)) -> Case {
     let order = Install {
         digest: "d".into(),
         packages: vec!["containerd".into()],
@@ -44,42 +44,42 @@ fn install(artifacts: Vec<ArtifactRef>, there: fn(&World<'_>)) -> Case {
         }),
         ..Install::default()
     };
-    worker(case(Kubeadm, Action::Install(order), there))
+    worker(case(Kubeadm, Action::Install(order), setup))
 }
 
-fn has_kernel(world: &World<'_>) {
-    world.write("/proc/filesystems", "nodev\toverlay\n");
-    world.write("/proc/sys/net/bridge/bridge-nf-call-iptables", "0\n");
-    world.write("/proc/sys/net/ipv4/ip_forward", "0\n");
-    world.runs(CONTAINERD);
+fn has_kernel(env: &TestEnv<'_>) {
+    env.write("/proc/filesystems", "nodev\toverlay\n");
+    env.write("/proc/sys/net/bridge/bridge-nf-call-iptables", "0\n");
+    env.write("/proc/sys/net/ipv4/ip_forward", "0\n");
+    env.runs(CONTAINERD);
 }
 
-/// With swap at the next boot, and with somebody's configuration of containerd.
-fn has_packages(world: &World<'_>) {
-    world.machine().packages = ALL_PACKAGES;
-    world.write("/run/systemd/system/there", "");
-    world.write("/etc/fstab", "/dev/sda2 none swap sw 0 0\n");
+/// Sets up a host with the packages, swap in fstab, and an existing containerd configuration.
+fn has_packages(env: &TestEnv<'_>) {
+    env.machine().packages = ALL_PACKAGES;
+    env.write("/run/systemd/system/there", "");
+    env.write("/etc/fstab", "/dev/sda2 none swap sw 0 0\n");
     let drop_in = "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf";
-    world.write(drop_in, "[Service]\n");
-    world.write("/etc/containerd/config.toml", "version = 2\n");
-    has_kernel(world);
+    env.write(drop_in, "[Service]\n");
+    env.write("/etc/containerd/config.toml", "version = 2\n");
+    has_kernel(env);
 }
 
 /// Swap is on.
 pub fn install_beside_packages() -> Case {
-    install(Vec::new(), |world| {
-        has_packages(world);
+    install(Vec::new(), |env| {
+        has_packages(env);
         let swaps = format!("{NO_SWAP}/dev/sda2 partition 1 0 -2\n");
-        world.write("/proc/swaps", &swaps);
+        env.write("/proc/swaps", &swaps);
     })
 }
 
-/// Somebody has turned swap off by hand, as kubeadm's guide says.
+/// An administrator has turned swap off by hand, as kubeadm's guide recommends.
 pub fn install_beside_swap_that_is_off() -> Case {
     install(Vec::new(), has_packages)
 }
 
-/// With programs and an image that were delivered.
+/// Installs from delivered binaries and an image archive.
 pub fn install_artifacts() -> Case {
     let program = |name: &str| ArtifactRef {
         digest: format!("sha256:{}", hex::encode(Sha256::digest(name))),
@@ -95,9 +95,9 @@ pub fn install_artifacts() -> Case {
         ..ArtifactRef::default()
     };
     let [kubeadm, kubelet, kubectl] = ["kubeadm", "kubelet", "kubectl"].map(program);
-    install(vec![kubeadm, kubelet, kubectl, image], |world| {
-        world.machine().packages = CONTAINERD_ALONE;
-        has_kernel(world);
+    install(vec![kubeadm, kubelet, kubectl, image], |env| {
+        env.machine().packages = CONTAINERD_ALONE;
+        has_kernel(env);
     })
 }
 
@@ -123,7 +123,7 @@ pub fn init() -> Case {
         digest: "d".into(),
         until_etcd: true,
     };
-    case(Kubeadm, Action::Init(order), |world| world.belongs(|_| {}))
+    case(Kubeadm, Action::Init(order), |env| env.belongs(|_| {}))
 }
 
 pub fn start_member() -> Case {
@@ -139,28 +139,28 @@ pub fn start_member() -> Case {
 
 pub fn finish_member() -> Case {
     let order = FinishMember { digest: "d".into() };
-    case(Kubeadm, Action::FinishMember(order), |world| {
-        is_prepared(world);
-        world.control_plane();
-        world.api.put("/readyz", json!("ok"));
+    case(Kubeadm, Action::FinishMember(order), |env| {
+        is_prepared(env);
+        env.control_plane();
+        env.api.put("/readyz", json!("ok"));
         let node = json!({"metadata": {"name": "n1"}, "spec": {}});
-        world.api.put(&nodes::node_path("n1"), node);
+        env.api.put(&nodes::node_path("n1"), node);
     })
 }
 
-fn is_prepared(world: &World<'_>) {
-    world.belongs(|marks| marks.prepared = "d".to_owned());
-    world.runs(KUBELET);
+fn is_prepared(env: &TestEnv<'_>) {
+    env.belongs(|marks| marks.prepared = "d".to_owned());
+    env.runs(KUBELET);
 }
 
-/// Killed before it is marked, a join is taken back and made anew: kubeadm does not join over an earlier one.
+/// A join that is killed before its marker is written is reset and repeated, because kubeadm refuses to join twice.
 pub fn join_worker() -> Case {
     let order = JoinWorker { digest: "d".into() };
-    let there = |world: &World<'_>| {
-        world.runs(CONTAINERD);
-        world.machine().unit(KUBELET).enabled = false;
+    let setup = |env: &TestEnv<'_>| {
+        env.runs(CONTAINERD);
+        env.machine().unit(KUBELET).enabled = false;
     };
-    let order = worker(case(Kubeadm, Action::JoinWorker(order), there));
+    let order = worker(case(Kubeadm, Action::JoinWorker(order), setup));
     Case {
         material: Some(JoinMaterial {
             token: "abcdef.0123456789abcdef".into(),
@@ -170,8 +170,8 @@ pub fn join_worker() -> Case {
     }
 }
 
-fn runs(world: &World<'_>) {
-    world.belongs(|_| {});
+fn runs(env: &TestEnv<'_>) {
+    env.belongs(|_| {});
     for file in [
         "/etc/kubernetes/admin.conf",
         "/etc/kubernetes/kubelet.conf",
@@ -181,16 +181,16 @@ fn runs(world: &World<'_>) {
         "/var/lib/etcd/member/snap/db",
         "/var/lib/kubelet/config.yaml",
     ] {
-        world.write(file, "of the cluster\n");
+        env.write(file, "of the cluster\n");
     }
-    world.machine().containers.insert("web".to_owned());
-    world.runs(CONTAINERD);
-    world.runs(KUBELET);
+    env.machine().containers.insert("web".to_owned());
+    env.runs(CONTAINERD);
+    env.runs(KUBELET);
 }
 
 pub fn reset() -> Case {
     let order = Reset {
-        reason: "it leaves".into(),
+        reason: "node removal".into(),
         load_balancer: false,
     };
     case(Kubeadm, Action::Reset(order), runs)
@@ -198,27 +198,27 @@ pub fn reset() -> Case {
 
 pub fn stop_node() -> Case {
     let order = StopNode {
-        reason: "the power goes".into(),
+        reason: "maintenance".into(),
     };
     worker(case(Kubeadm, Action::StopNode(order), runs))
 }
 
-/// Its API server ends at once: nobody listens where it was.
+/// The API server appears to stop at once, because nothing listens on its port.
 pub fn stop_serving() -> Case {
     let order = StopServing {
-        reason: "it leaves".into(),
+        reason: "node removal".into(),
         for_good: false,
     };
-    case(Kubeadm, Action::StopServing(order), |world| {
-        runs(world);
-        world.control_plane();
+    case(Kubeadm, Action::StopServing(order), |env| {
+        runs(env);
+        env.control_plane();
         let place = "/etc/kubernetes/controller-manager.conf";
-        let text = std::fs::read_to_string(world.paths.at(place)).expect("written");
-        world.write(place, &with_server(&text, "https://127.0.0.1:1"));
+        let text = std::fs::read_to_string(env.paths.at(place)).expect("written");
+        env.write(place, &with_server(&text, "https://127.0.0.1:1"));
     })
 }
 
-/// Files that lead to the endpoint, one of which is read at a start only.
+/// Updates kubeconfigs that point to the old endpoint. One of them is read only at startup.
 pub fn set_node_endpoint() -> Case {
     let endpoint = |host: &str| {
         Some(Endpoint {
@@ -230,15 +230,15 @@ pub fn set_node_endpoint() -> Case {
         endpoint: endpoint("lb"),
         from: endpoint("old"),
     };
-    case(Kubeadm, Action::SetNodeEndpoint(order), |world| {
-        world.belongs(|_| {});
+    case(Kubeadm, Action::SetNodeEndpoint(order), |env| {
+        env.belongs(|_| {});
         let text = kubeconfig_for(OLD);
         for file in [
             "/etc/kubernetes/admin.conf",
             "/etc/kubernetes/scheduler.conf",
             "/root/.kube/config",
         ] {
-            world.write(file, &text);
+            env.write(file, &text);
         }
     })
 }

@@ -1,6 +1,6 @@
 //! Cases for orders that change Kubernetes objects from a control plane.
 
-use super::harness::{Case, World, case, member};
+use super::harness::{Case, TestEnv, case, member};
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config, nodes, pods, serving_csrs};
 use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
 use quorate_proto::v1::Distribution::Kubeadm;
@@ -12,23 +12,23 @@ use quorate_proto::v1::{
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
-/// Another node.
+/// The node that the orders act on. They run on a different node.
 const NODE: &str = "w1";
 const OLD: &str = "old:6443";
 const NEW: &str = "lb:6443";
 const MANIFEST: &str = "kind: Deployment\nmetadata: {name: web}\n";
 
-fn is_control_plane(world: &World<'_>) {
-    world.belongs(|marks| {
+fn is_control_plane(env: &TestEnv<'_>) {
+    env.belongs(|marks| {
         marks.configured_nodes.insert(NODE.into(), "old".into());
     });
-    world.control_plane();
+    env.control_plane();
 }
 
-fn has_node(world: &World<'_>) {
-    is_control_plane(world);
+fn has_node(env: &TestEnv<'_>) {
+    is_control_plane(env);
     let node = json!({"metadata": {"name": NODE}, "spec": {}});
-    world.api.put(&nodes::node_path(NODE), node);
+    env.api.put(&nodes::node_path(NODE), node);
 }
 
 pub fn apply_manifests() -> Case {
@@ -41,15 +41,15 @@ pub fn apply_manifests() -> Case {
         wait_seconds: 60,
         nodes: 0,
     };
-    case(Kubeadm, Action::ApplyManifests(order), |world| {
-        is_control_plane(world);
+    case(Kubeadm, Action::ApplyManifests(order), |env| {
+        is_control_plane(env);
         let scaled_down = json!({"metadata": {"name": "web"}, "spec": {"replicas": 0}});
         let path = "/apis/apps/v1/namespaces/default/deployments/web";
-        world.api.put(path, scaled_down);
+        env.api.put(path, scaled_down);
     })
 }
 
-/// The user has removed their settings of the kubelet and of kube-proxy.
+/// The user has removed their kubelet and kube-proxy settings.
 pub fn upload_config() -> Case {
     let previous = [
         "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 50\n",
@@ -58,11 +58,11 @@ pub fn upload_config() -> Case {
     let order = UploadConfig {
         previous_documents: previous.map(String::from).into(),
     };
-    case(Kubeadm, Action::UploadConfig(order), |world| {
-        is_control_plane(world);
+    case(Kubeadm, Action::UploadConfig(order), |env| {
+        is_control_plane(env);
         let template = json!({"spec": {"containers": [{"name": "kube-proxy"}]}});
         let set = json!({"metadata": {}, "spec": {"template": template}});
-        world.api.put(kube_proxy::DAEMON_SET, set);
+        env.api.put(kube_proxy::DAEMON_SET, set);
     })
 }
 
@@ -72,13 +72,12 @@ pub fn approve_serving() -> Case {
     case(
         Kubeadm,
         Action::ApproveServing(ApproveServing { nodes }),
-        |world| {
-            is_control_plane(world);
-            world
-                .api
+        |env| {
+            is_control_plane(env);
+            env.api
                 .put(serving_csrs::LIST, json!({"items": [*REQUEST]}));
             let approval = format!("{}/csr-1/approval", serving_csrs::PATH);
-            world.api.put(&approval, REQUEST.clone());
+            env.api.put(&approval, REQUEST.clone());
         },
     )
 }
@@ -113,37 +112,37 @@ pub fn drain_node() -> Case {
     case(Kubeadm, Action::DrainNode(order), has_node)
 }
 
-/// With a pod that is to be freed.
+/// The node has a pod to force-delete.
 pub fn taint_node() -> Case {
     let order = TaintNode {
         name: NODE.into(),
         lease_unix_us: 5_000_000,
     };
-    case(Kubeadm, Action::TaintNode(order), |world| {
-        has_node(world);
+    case(Kubeadm, Action::TaintNode(order), |env| {
+        has_node(env);
         let lease = json!({"metadata": {}, "spec": {"renewTime": "1970-01-01T00:00:05Z"}});
-        world.api.put(&nodes::lease_path(NODE), lease);
+        env.api.put(&nodes::lease_path(NODE), lease);
         let pod = json!({
             "metadata": {"name": "a", "namespace": "d", "uid": "a"},
             "spec": {},
             "status": {"phase": "Running"},
         });
         let path = pods::path(&pod).expect("a name");
-        world.api.put(&path, pod.clone());
+        env.api.put(&path, pod.clone());
         let list = json!({"items": [pod]});
-        world.api.put(&nodes::pods_path(NODE), list);
+        env.api.put(&nodes::pods_path(NODE), list);
     })
 }
 
 pub fn untaint_node() -> Case {
     let order = UntaintNode { name: NODE.into() };
-    case(Kubeadm, Action::UntaintNode(order), |world| {
-        is_control_plane(world);
+    case(Kubeadm, Action::UntaintNode(order), |env| {
+        is_control_plane(env);
         let node = json!({
             "metadata": {"name": NODE, "annotations": {nodes::OURS: "true"}},
             "spec": {"taints": [nodes::out_of_service()]},
         });
-        world.api.put(&nodes::node_path(NODE), node);
+        env.api.put(&nodes::node_path(NODE), node);
     })
 }
 
@@ -160,11 +159,11 @@ pub fn set_cluster_endpoint() -> Case {
         names: vec!["lb".into()],
         drop: Vec::new(),
     };
-    case(Kubeadm, Action::SetClusterEndpoint(order), |world| {
-        is_control_plane(world);
+    case(Kubeadm, Action::SetClusterEndpoint(order), |env| {
+        is_control_plane(env);
         let put = |path: &str, data: Value| {
             let object = json!({"metadata": {"name": "x"}, "data": data});
-            world.api.put(path, object);
+            env.api.put(path, object);
         };
         let configuration = format!("controlPlaneEndpoint: {OLD}\nkind: ClusterConfiguration\n");
         let configuration = json!({"ClusterConfiguration": configuration});
@@ -179,17 +178,17 @@ pub fn set_cluster_endpoint() -> Case {
     })
 }
 
-/// The new pod is there already, beside the one that is to go.
+/// The new pod already runs beside the old one.
 pub fn restart_kube_proxy() -> Case {
     let order = RestartKubeProxy {
         endpoint: endpoint(),
         nodes: vec![NODE.into()],
         strays: Vec::new(),
     };
-    case(Kubeadm, Action::RestartKubeProxy(order), |world| {
-        is_control_plane(world);
+    case(Kubeadm, Action::RestartKubeProxy(order), |env| {
+        is_control_plane(env);
         let set = json!({"metadata": {"name": "kube-proxy"}, "spec": {"template": {}}});
-        world.api.put(kube_proxy::DAEMON_SET, set);
+        env.api.put(kube_proxy::DAEMON_SET, set);
         let pod = |name: &str, endpoint: &str| {
             json!({
                 "metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint}},
@@ -199,9 +198,7 @@ pub fn restart_kube_proxy() -> Case {
         };
         let (old, new) = (pod("old", OLD), pod("new", NEW));
         let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
-        world.api.put(path, old.clone());
-        world
-            .api
-            .put(kube_proxy::PODS, json!({"items": [old, new]}));
+        env.api.put(path, old.clone());
+        env.api.put(kube_proxy::PODS, json!({"items": [old, new]}));
     })
 }

@@ -20,15 +20,15 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(500);
-/// Between two attempts to apply a file.
+/// Pause between attempts to apply a file.
 const RETRY: Duration = Duration::from_secs(3);
 /// How long an operator that has rolled out may take to install its kinds, serve its webhook or create a pod network.
 const OPERATOR_GRACE: Duration = Duration::from_secs(45);
 /// How long kube-proxy may take to route the DNS Service's address to a pod that already answers.
 const ROUTING_GRACE: Duration = Duration::from_secs(20);
-/// How long the cluster DNS may fail without a break while its pods run and nothing else is starting.
+/// How long the cluster DNS may fail continuously while its pods run and nothing else is starting.
 const DNS_GRACE: Duration = Duration::from_secs(120);
-/// Errors of kubectl that another add-on cures by starting.
+/// kubectl errors that go away once another add-on has started.
 const NOT_YET: [&str; 5] = [
     "no matches for kind",
     "ensure CRDs are installed",
@@ -102,7 +102,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             (None, None) => return Ok(()),
         };
         if Instant::now() >= end {
-            // What had failed for good would have ended the wait before.
+            // A permanent failure would have ended the wait earlier.
             return Err(Problem {
                 code: "rollout-incomplete".to_owned(),
                 what: format!("after {} s, {}", action.wait_seconds, problem.what),
@@ -113,7 +113,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             context.say(format!("waiting: {}", problem.what));
             said = problem.what;
         }
-        // Lists of pods grow with the cluster, and so does the pause.
+        // Pod lists grow with the cluster, so the pause grows with the time that a poll takes.
         tokio::time::sleep(POLL.max(began.elapsed()).min(RETRY)).await;
         if let Some((rest, _)) = deferred {
             tokio::time::sleep(RETRY).await;
@@ -125,13 +125,13 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     }
 }
 
-/// The files that hold any object, and the workloads in them.
+/// Returns the files that contain objects, and the workloads in them.
 fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Problem> {
     let (mut files, mut workloads) = (Vec::new(), Vec::new());
     for manifest in manifests {
         let documents: Vec<Value> =
             serde_saphyr::from_multiple(&manifest.yaml).map_err(|error| {
-                Problem::new(MANIFESTS_REFUSED, format!("not YAML: {error}")).at(&manifest.name)
+                Problem::new(MANIFESTS_REFUSED, format!("invalid YAML: {error}")).at(&manifest.name)
             })?;
         let objects = documents
             .iter()
@@ -146,7 +146,7 @@ fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Prob
     Ok((files, workloads))
 }
 
-/// Files that are to be applied again, and why the first of them was not accepted.
+/// The files to apply again, and the reason why the first of them was rejected.
 type Deferred<'a> = Option<(&'a [&'a Manifest], Problem)>;
 
 /// Applies the files in their order. One that needs an add-on that is not up yet does not hold up the later ones, because the pod network
@@ -185,12 +185,9 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
         } else {
             MANIFESTS_REFUSED
         };
-        let problem = Problem::new(
-            code,
-            format!("the API server has not accepted {}", file.name),
-        )
-        .because(quote(&lines))
-        .next("correct the manifest and apply the cluster file again");
+        let problem = Problem::new(code, format!("the API server did not accept {}", file.name))
+            .because(quote(&lines))
+            .next("correct the manifest and apply the cluster file again");
         if !not_yet && !unavailable {
             return Err(problem);
         }
@@ -207,11 +204,11 @@ struct Wait<'a> {
     /// The add-ons, kube-proxy, CoreDNS, and a pod network that an operator has created.
     workloads: Vec<Workload>,
     failures: Failures,
-    /// Since when the add-ons' workloads have been complete.
+    /// When the add-ons' workloads finished rolling out.
     rolled_out: Option<Instant>,
-    /// Since when a DNS pod has answered at its own address only.
+    /// When a DNS pod started to answer on its pod IP but not on the Service IP.
     pod_answers: Option<Instant>,
-    /// Since when every look has found DNS failing with nothing left to start.
+    /// When DNS started to fail continuously with nothing left to start.
     dns_fails: Option<Instant>,
 }
 
@@ -221,9 +218,9 @@ impl Wait<'_> {
             .is_some_and(|it| it.elapsed() >= OPERATOR_GRACE)
     }
 
-    /// What is still to be waited for. A permanent error ends the wait.
+    /// Returns what is still pending. A permanent error ends the wait.
     async fn look(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
-        // A look that ends early, as with an overloaded API server, restarts the grace period.
+        // A poll that ends early, as with an overloaded API server, restarts the grace period.
         let dns_fails = self.dns_fails.take();
         let seen = rollouts::look(&mut self.api, &self.workloads).await?;
         let nodes = self
@@ -307,7 +304,7 @@ impl Wait<'_> {
         None
     }
 
-    /// Waits for a pod network, unless the add-ons bring none.
+    /// Waits for a pod network, unless the add-ons include none.
     async fn network(&mut self) -> Result<Option<Problem>, Problem> {
         let pods = self
             .api
@@ -388,7 +385,7 @@ fn is_addon_on_host(pod: &Value) -> bool {
         && metadata["labels"]["k8s-app"] != "kube-proxy"
 }
 
-/// The DaemonSet of a pod that mounts the host's CNI folders.
+/// Returns the pod's DaemonSet if the pod mounts the host's CNI directories.
 fn network_plugin(pod: &Value) -> Option<Workload> {
     let mut volumes = pod["spec"]["volumes"].as_array()?.iter();
     let mounts_cni = volumes.any(|it| {

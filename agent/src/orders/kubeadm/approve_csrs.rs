@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 const GROUP: &str = "system:nodes";
 const USAGES: [&str; 3] = ["digital signature", "key encipherment", "server auth"];
-/// What a Node's own status may add: types whose addresses are those of the machine.
+/// The address types in a Node's status that may appear in its certificate.
 const TYPES: [&str; 2] = ["Hostname", "InternalIP"];
 
 pub async fn run(context: &Context, order: &ApproveServing) -> Done {
@@ -30,12 +30,12 @@ pub async fn run(context: &Context, order: &ApproveServing) -> Done {
             .nodes
             .iter()
             .find(|it| Some(it.name.as_str()) == node(request));
-        // One of a node that this order is not about stays for another order, or for a person.
+        // A CSR from a node outside this order is left to another order or to an administrator.
         let Some(config) = config else { continue };
         let object = api.get(&node_path(&config.name)).await?.unwrap_or_default();
         let name = request["metadata"]["name"].as_str().unwrap_or_default();
         let foreign = foreign(context.cluster()?, order, config);
-        match judge(request, config, &object, &foreign) {
+        match validate(request, config, &object, &foreign) {
             Err(reasons) => {
                 let finding = format!("KubeletServing-{}", config.name);
                 outcome
@@ -44,8 +44,8 @@ pub async fn run(context: &Context, order: &ApproveServing) -> Done {
                     .push(warning(finding, refused(name, config, &reasons)));
             }
             Ok(()) => {
-                context.say(format!("approving {name} of {}", config.name));
-                // Changed meanwhile: somebody else has decided, or the next order does.
+                context.say(format!("approving CSR {name} of node {}", config.name));
+                // On a conflict, either someone else has decided or the next order will.
                 api.merge(&format!("{PATH}/{name}/approval"), &approval(request))
                     .await?;
             }
@@ -54,8 +54,8 @@ pub async fn run(context: &Context, order: &ApproveServing) -> Done {
     Ok(outcome)
 }
 
-/// Everything about the request that is not as it has to be.
-fn judge(
+/// Validates a CSR and returns every reason to reject it.
+fn validate(
     request: &Value,
     config: &NodeConfig,
     object: &Value,
@@ -64,17 +64,17 @@ fn judge(
     let mut wrong = Vec::new();
     let spec = &request["spec"];
     if !texts(&spec["groups"]).contains(&GROUP) {
-        wrong.push(format!("its sender is not of the group {GROUP}"));
+        wrong.push(format!("the requester is not in the group {GROUP}"));
     }
     let usages = texts(&spec["usages"]);
     if !usages.contains(&"server auth") || usages.iter().any(|it| !USAGES.contains(it)) {
-        wrong.push(format!("it is for {}", usages.join(", ")));
+        wrong.push(format!("it has unexpected usages: {}", usages.join(", ")));
     }
     let asked = STANDARD
         .decode(spec["request"].as_str().unwrap_or_default())
         .ok()
         .and_then(|bytes| String::from_utf8(bytes).ok())
-        .ok_or_else(|| vec!["it cannot be read".to_owned()])?;
+        .ok_or_else(|| vec!["it cannot be decoded".to_owned()])?;
     let asked = inspect_request(&asked).map_err(|error| vec![error.to_string()])?;
     let subject = format!("system:node:{}", config.name);
     if asked.common_name != subject || asked.organization != [GROUP] || asked.further_subject > 0 {
@@ -83,16 +83,16 @@ fn judge(
     let allowed = allowed(config, object);
     for name in &asked.names {
         if !allowed.contains(name) || foreign.contains(name) {
-            wrong.push(format!("{name} is not the node's"));
+            wrong.push(format!("{name} is not a name or address of this node"));
         }
     }
     if asked.names.is_empty() || asked.further_names > 0 {
-        wrong.push("it names something else than hosts and addresses, or nothing".to_owned());
+        wrong.push("it has no SANs, or a SAN that is not a DNS name or IP address".to_owned());
     }
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
 
-/// The node's name and address, and what its Node says of itself.
+/// The node's configured name and address, and the addresses in its Node's status.
 fn allowed(config: &NodeConfig, object: &Value) -> Vec<Name> {
     let reported = array(&object["status"]["addresses"])
         .iter()
@@ -109,7 +109,7 @@ fn allowed(config: &NodeConfig, object: &Value) -> Vec<Name> {
         .collect()
 }
 
-/// What is never this node's, as a kubelet writes its Node's status itself: names of the endpoint and of other nodes.
+/// The names of the endpoint and of other nodes. They are never allowed, because a kubelet can write any address into its Node's status.
 fn foreign(cluster: &ClusterConfig, order: &ApproveServing, config: &NodeConfig) -> Vec<Name> {
     let endpoint = cluster.endpoint.iter().map(|it| &it.host);
     let others = order.nodes.iter().filter(|it| it.name != config.name);
@@ -134,7 +134,7 @@ fn approval(request: &Value) -> Value {
             "type": "Approved",
             "status": "True",
             "reason": "QuorateApproved",
-            "message": "asks for its own node's names and nothing else",
+            "message": "requests only its own node's names",
         }]},
     })
 }
@@ -142,12 +142,12 @@ fn approval(request: &Value) -> Value {
 fn refused(name: &str, config: &NodeConfig, reasons: &[String]) -> Problem {
     Problem::new(
         "serving-request-refused",
-        format!("the request {name} of {} is left alone", config.name),
+        format!("CSR {name} of node {} was not approved", config.name),
     )
     .at(format!("{PATH}/{name}"))
     .because(reasons.join("; "))
     .next(format!(
-        "look at it with `kubectl describe csr {name}`; approve or deny it by hand"
+        "inspect it with `kubectl describe csr {name}`, then approve or deny it manually"
     ))
 }
 

@@ -19,9 +19,9 @@ use crate::kubeadm::{etcd_manifest, kubelet, pending_restarts, pki, root_kubecon
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 
-pub async fn take_back(context: &Context) -> Result<(), Problem> {
+pub async fn run(context: &Context) -> Result<(), Problem> {
     if let Err(problem) = kubelet::stop().await {
-        context.say(format!("the kubelet cannot be stopped: {problem}"));
+        context.say(format!("cannot stop the kubelet: {problem}"));
     }
     sandboxes::remove_all(context).await;
     let networks = remove_files(context)?;
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_retired_only_if_it_was_written_after_the_join() {
+    fn a_network_is_removed_only_if_it_was_written_after_the_join() {
         let leases = [
             "/var/lib/cni/networks/pods/10.244.1.2",
             "/var/lib/cni/results/pods-0a1b-eth0",

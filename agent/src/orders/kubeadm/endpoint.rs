@@ -8,6 +8,7 @@ pub mod restart_proxy;
 #[cfg(test)]
 mod tests;
 
+use crate::context::malformed;
 use crate::kube::endpoint::{Place, text};
 use quorate_proto::v1::{Endpoint, Problem};
 
@@ -16,24 +17,15 @@ fn place(endpoint: Option<&Endpoint>) -> Result<Option<Place>, Problem> {
         return Ok(None);
     };
     let port = u16::try_from(endpoint.port).ok().filter(|port| *port != 0);
-    let port = port.ok_or_else(|| {
-        Problem::new(
-            "order-malformed",
-            format!("{} is no port of an endpoint", endpoint.port),
-        )
-        .because("coordinator and agent of different versions")
-    })?;
+    let port = port.ok_or_else(|| malformed(format!("invalid endpoint port {}", endpoint.port)))?;
     Ok(Some((endpoint.host.clone(), port)))
 }
 
 fn required(endpoint: Option<&Endpoint>) -> Result<Place, Problem> {
-    place(endpoint)?.ok_or_else(|| {
-        Problem::new("order-malformed", "the order names no endpoint")
-            .because("coordinator and agent of different versions")
-    })
+    place(endpoint)?.ok_or_else(|| malformed("the order has no endpoint"))
 }
 
-/// As kubeconfigs have it.
+/// The endpoint as a kubeconfig server URL.
 fn url(place: &Place) -> String {
     format!("https://{}", text(place))
 }

@@ -13,7 +13,7 @@ use quorate_pki::spki_pin_of_cert_pem;
 use quorate_proto::v1::{ExportJoinMaterial, JoinMaterial, Problem};
 use std::time::Duration;
 
-/// The controller manager signs within a second. Without its signature a joiner asks again every 5 s, which is no failure.
+/// The controller manager signs within a second. A timeout is not a failure, because the joining node retries every 5 s.
 const SIGNED_WITHIN: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
@@ -28,11 +28,8 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     };
     if action.member {
         let shared = pki::shared(&layout)?.ok_or_else(|| {
-            Problem::new(
-                "no-authority",
-                "this node does not hold the cluster's authorities",
-            )
-            .at(layout.pki().display().to_string())
+            Problem::new("no-authority", "this node does not have the cluster's CAs")
+                .at(layout.pki().display().to_string())
         })?;
         material.files = shared
             .iter()
@@ -47,7 +44,7 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     })
 }
 
-/// A fresh token for the node; those of earlier tries end here.
+/// Creates a bootstrap token for the node, and revokes those of earlier attempts.
 async fn mint(context: &Context, node: &str) -> Result<String, Problem> {
     let lifetime = bootstrap_token::lifetime(&context.cluster()?.token_ttl)?;
     let mut api = Api::new(&context.paths)?;
@@ -58,10 +55,11 @@ async fn mint(context: &Context, node: &str) -> Result<String, Problem> {
     let token = Token::random();
     let secret = token.secret(node, jiff::Timestamp::now() + lifetime);
     if api.create(SECRETS, &secret).await?.is_none() {
-        return Err(
-            Problem::new("token", "a token of this random name exists already")
-                .next("run the order again"),
-        );
+        return Err(Problem::new(
+            "token",
+            "a bootstrap token with the generated ID already exists",
+        )
+        .next("run the command again"));
     }
     let key = format!("jws-kubeconfig-{}", token.id);
     let signed = until(
@@ -78,7 +76,8 @@ async fn mint(context: &Context, node: &str) -> Result<String, Problem> {
     )
     .await;
     if signed.is_err() {
-        context.say("cluster-info is not signed for the token yet; the joiner waits for it");
+        context
+            .say("cluster-info is not signed for the token yet; the joining node will wait for it");
     }
     Ok(token.full().to_string())
 }

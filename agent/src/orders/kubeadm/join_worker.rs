@@ -18,17 +18,17 @@ use quorate_proto::v1::{JoinWorker, Problem};
 use serde_json::json;
 use std::time::Duration;
 
-/// One call through the endpoint.
+/// Timeout of one call through the endpoint.
 const ANSWER: Duration = Duration::from_secs(10);
-/// After a boot systemd starts the kubelet beside the agent, and again every ten seconds until the container runtime is there.
-const COMES_UP_WITHIN: Duration = Duration::from_secs(30);
+/// After a boot, systemd starts the kubelet along with the agent, and retries every ten seconds until the container runtime is up.
+const STARTS_WITHIN: Duration = Duration::from_secs(30);
 
 pub async fn run(context: &Context, action: &JoinWorker) -> Done {
     let layout = Layout::of(&context.paths);
     ownership::claim(context)?;
     let kubelet_conf = layout.kubernetes("kubelet.conf");
     let done = markers::load(&context.paths)?.worker == action.digest && kubelet_conf.exists();
-    if !done && !went_through(context).await? {
+    if !done && !already_joined(context).await? {
         let began = [
             &kubelet_conf,
             &layout.kubernetes(BOOTSTRAP_KUBELET),
@@ -37,8 +37,8 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
         .iter()
         .any(|file| file.exists());
         if began {
-            context.say("an earlier join stopped half-way: taking it back first");
-            cleanup::take_back(context).await?;
+            context.say("cleaning up after an incomplete earlier join");
+            cleanup::run(context).await?;
         }
         let config = Config::build(context.cluster()?, context.node()?)?;
         let material = context.material()?;
@@ -55,14 +55,14 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
     Ok(Outcome::done())
 }
 
-/// Whether an earlier join got as far as a registered Node; then only kubeadm's last touches are missing.
-/// Joining again would be refused then, as a Node of this name is there and Ready.
-async fn went_through(context: &Context) -> Result<bool, Problem> {
+/// Whether an earlier join already registered the Node. If so, this completes kubeadm's last steps, because kubeadm refuses to join while a
+/// Ready Node of the same name exists.
+async fn already_joined(context: &Context) -> Result<bool, Problem> {
     let layout = Layout::of(&context.paths);
     let Some(target) = kubelet_target(&layout) else {
         return Ok(false);
     };
-    if !comes_up(context, async || {
+    if !kubelet_starts(context, async || {
         kubelet_probe::kubelet_health(ANSWER).await
     })
     .await
@@ -87,21 +87,24 @@ async fn went_through(context: &Context) -> Result<bool, Problem> {
     Ok(true)
 }
 
-/// One that has its certificate is waited for: kubeadm refuses to join anew for as long as the API counts the Node as Ready, which is most
-/// of a minute after its end.
-async fn comes_up(context: &Context, health: impl AsyncFnMut() -> Result<(), Problem>) -> bool {
-    let up = wait::until(context, "the kubelet", COMES_UP_WITHIN, health);
+/// Waits for a kubelet that already has its certificate. kubeadm refuses to join again while the Node is Ready, which lasts for most of a
+/// minute after the kubelet stops.
+async fn kubelet_starts(
+    context: &Context,
+    health: impl AsyncFnMut() -> Result<(), Problem>,
+) -> bool {
+    let up = wait::until(context, "the kubelet", STARTS_WITHIN, health);
     up.await.is_ok()
 }
 
-/// No such Node, or a kubelet that this cluster does not know: the join did not go through.
+/// The join is incomplete if the Node does not exist or the cluster rejects the kubelet's credentials.
 fn accepted(answer: &Answer) -> Result<bool, Problem> {
     match answer.status {
         200..=299 => Ok(true),
         401 | 403 | 404 => Ok(false),
         status => Err(Problem::new(
             "api-refused",
-            format!("the API server answered {status} when asked for this node"),
+            format!("the API server returned HTTP {status} for this node's Node object"),
         )
         .because("the control plane is not healthy")),
     }
@@ -123,11 +126,11 @@ mod tests {
                 false => Ok(()),
             }
         };
-        assert!(comes_up(&context, health).await);
+        assert!(kubelet_starts(&context, health).await);
     }
 
     #[test]
-    fn tells_a_join_that_went_through() {
+    fn recognizes_a_completed_join() {
         let answer = |status| Answer {
             status,
             body: bytes::Bytes::new(),

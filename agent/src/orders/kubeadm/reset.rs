@@ -1,4 +1,4 @@
-//! Takes this node out of its cluster on its own side. Its etcd member must be gone from the cluster already.
+//! Removes Kubernetes and the cluster's markers from this node. Its etcd member must already have been removed from the cluster.
 
 use super::cleanup;
 use crate::context::{Context, Done, Outcome};
@@ -9,10 +9,10 @@ use quorate_proto::v1::Reset;
 
 pub async fn run(context: &Context, action: &Reset) -> Done {
     context.say(format!(
-        "taking this node's Kubernetes back: {}",
+        "resetting Kubernetes on this node: {}",
         action.reason
     ));
-    cleanup::take_back(context).await?;
+    cleanup::run(context).await?;
     // Without its configuration, the kubelet would restart in a loop after the next boot.
     if service::property(kubelet::UNIT, "UnitFileState")
         .await
@@ -20,9 +20,9 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
     {
         service::disable(kubelet::UNIT).await?;
     }
-    // Last, so that a reset that was cut short is still seen as a node with a cluster on it.
+    // Clear the markers after the cleanup, so that the node still reports its cluster after an interrupted reset.
     markers::update(&context.paths, markers::forget_cluster)?;
-    // After the marks: a repeated reset would take these files for kubeadm's.
+    // This follows the markers, because a repeated reset would mistake these files for kubeadm's.
     ownership::restore_displaced(context)?;
     Ok(Outcome::done())
 }

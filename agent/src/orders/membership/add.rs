@@ -1,6 +1,6 @@
-//! Adds a member as a learner, which leaves the quorum as it is until it has caught up.
+//! Adds a member as a learner, which does not affect the quorum while it catches up.
 
-use super::{Ending, Tries, Via, describe, has_peer_url, outcome, voters, voters_differ};
+use super::{Abort, Retries, Via, describe, has_peer_url, outcome, voters, voters_differ};
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdRefusal, version};
 use quorate_proto::etcd::{Member, MemberAddResponse};
@@ -9,20 +9,20 @@ use std::collections::BTreeSet;
 
 pub async fn run(context: &Context, order: &AddMember) -> Done {
     let via = Via::local(context)?;
-    let mut tries = Tries::default();
+    let mut tries = Retries::default();
     let ending = add(&via, order, &mut tries).await;
     Ok(outcome(ending, &tries))
 }
 
-/// What to do about the joiner, given the members as they are.
+/// What to do about the joining node, given the current members.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
     Add,
     /// An earlier delivery of this order added it.
     AlreadyThere(u64),
-    /// Its address belongs to a voter that the decision counted among the old ones: that member's data is gone or in use.
+    /// Its peer URL belongs to one of the expected existing voters, whose data is either lost or in use.
     AddressTaken(u64),
-    /// The decision was made on other members.
+    /// The order was planned for different voters.
     VotersDiffer,
 }
 
@@ -47,43 +47,43 @@ pub fn decide(members: &[Member], order: &AddMember) -> Decision {
 pub(super) async fn add(
     via: &Via,
     order: &AddMember,
-    tries: &mut Tries,
-) -> Result<OrderResult, Ending> {
+    tries: &mut Retries,
+) -> Result<OrderResult, Abort> {
     loop {
         let members = tries.members(via).await?;
         match decide(&members, order) {
             Decision::AlreadyThere(id) => return Ok(added(&members, id, &order.name)),
-            Decision::AddressTaken(id) => return Err(Ending::Refused(address_taken(id, order))),
+            Decision::AddressTaken(id) => return Err(Abort::Refused(address_taken(id, order))),
             Decision::VotersDiffer => {
                 let problem = voters_differ(&members, &order.expected_voters, &order.peer_url);
-                return Err(Ending::Refused(problem));
+                return Err(Abort::Refused(problem));
             }
             Decision::Add => {}
         }
         match via.client.status().await {
-            Ok(status) => version::require_learners(&status.version).map_err(Ending::Failed)?,
+            Ok(status) => version::require_learners(&status.version).map_err(Abort::Failed)?,
             Err(failure) => {
                 tries.after(via, &failure).await?;
                 continue;
             }
         }
         match via.client.add_learner(&order.peer_url).await {
-            Ok(response) => return learner_of(&response, order).map_err(Ending::Failed),
+            Ok(response) => return learner_of(&response, order).map_err(Abort::Failed),
             Err(failure) => match failure.refusal() {
-                // "Member not found": etcd makes ids of address and second, so that an address that was added and removed within
-                // one second gets the removed id again, which is never taken back. The next second has another.
+                // etcd derives member IDs from the peer URL and the current second. A URL that is added, removed and added again within one
+                // second gets the removed ID, which fails with "member not found". A retry in the next second gets a new ID.
                 Some(EtcdRefusal::Unhealthy | EtcdRefusal::MemberNotFound) => {
                     tries.rejected(via, &failure).await?;
                 }
                 Some(EtcdRefusal::TooManyLearners) => {
                     tries.rejected += 1;
-                    return Err(Ending::Failed(learner_in_the_way(&members, order)));
+                    return Err(Abort::Failed(too_many_learners(&members, order)));
                 }
-                // Somebody, or an earlier call whose reply was lost, was quicker: the list says who.
+                // Another client, or an earlier call whose reply was lost, has added it. The member list shows which.
                 Some(EtcdRefusal::PeerUrlExists | EtcdRefusal::MemberExists) => {}
                 Some(EtcdRefusal::NotEnoughStarted) => {
                     tries.rejected += 1;
-                    return Err(Ending::Failed(failure.problem()));
+                    return Err(Abort::Failed(failure.problem()));
                 }
                 Some(_) | None => {
                     tries.after(via, &failure).await?;
@@ -95,7 +95,7 @@ pub(super) async fn add(
     }
 }
 
-/// An etcd that does not know learners ignores the request's flag and adds a voter.
+/// An etcd without learner support ignores the request's flag and adds a voter.
 fn learner_of(response: &MemberAddResponse, order: &AddMember) -> Result<OrderResult, Problem> {
     let member = response.member.clone().unwrap_or_default();
     if member.is_learner {
@@ -116,8 +116,8 @@ fn added(members: &[Member], id: u64, name: &str) -> OrderResult {
     }
 }
 
-/// The members that the joiner is started with. etcd compares the peer URLs of all members and takes no notice of the names of others,
-/// so that one that has not started may have any.
+/// Returns the initial cluster of the joining member. etcd compares the peer URLs of all members but ignores the other members' names, so
+/// an unstarted member can have any name.
 pub fn initial_cluster(members: &[Member], joiner: u64, joiner_name: &str) -> Vec<MemberAddress> {
     let name_of = |member: &Member| match member.name.as_str() {
         _ if member.id == joiner => joiner_name.to_owned(),
@@ -138,14 +138,14 @@ pub fn initial_cluster(members: &[Member], joiner: u64, joiner_name: &str) -> Ve
 fn address_taken(id: u64, order: &AddMember) -> Problem {
     Problem::new(
         "peer-url-taken",
-        format!("the address already belongs to the voter {id:x}"),
+        format!("the peer URL already belongs to etcd voter {id:x}"),
     )
     .at(&order.peer_url)
     .because("the node was a member before and was not removed from etcd")
     .next("remove that member, then join the node again")
 }
 
-fn learner_in_the_way(members: &[Member], order: &AddMember) -> Problem {
+fn too_many_learners(members: &[Member], order: &AddMember) -> Problem {
     let learners: Vec<String> = members
         .iter()
         .filter(|member| member.is_learner)
@@ -154,12 +154,12 @@ fn learner_in_the_way(members: &[Member], order: &AddMember) -> Problem {
     Problem::new(
         "learner-in-the-way",
         format!(
-            "etcd takes no further learner beside {}",
+            "etcd cannot add another learner while it has {}",
             learners.join("; ")
         ),
     )
     .at(&order.peer_url)
-    .because("an earlier join did not end")
+    .because("an earlier join did not finish")
     .next("promote that learner or remove it")
 }
 
@@ -187,7 +187,7 @@ mod tests {
             (two(), vec![1, 2, 3], Decision::VotersDiffer),
             (two(), vec![], Decision::VotersDiffer),
             (vec![], vec![], Decision::Add),
-            // A learner elsewhere is etcd's to judge: newer ones allow several.
+            // etcd decides whether a second learner is allowed. Newer versions allow several.
             (with(learner(3, "")), vec![1, 2], Decision::Add),
             (with(learner(4, "")), vec![1, 2], Decision::AlreadyThere(4)),
             (with(learner(4, "n4")), vec![1], Decision::AlreadyThere(4)),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_joiner_starts_with_every_member() {
+    fn the_initial_cluster_lists_every_member() {
         let mut members = vec![voter(1), learner(3, ""), learner(4, "")];
         members[0]
             .peer_ur_ls

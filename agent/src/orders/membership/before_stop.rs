@@ -5,10 +5,10 @@ use super::remove::{healthy_of, keeps_quorum};
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::Problem;
 
-/// Fails unless the others are a quorum now: the order was decided on reports, and a voter may have died since its last one.
+/// Fails unless the other voters form a quorum now. The order was planned from reports, and a voter may have died since its last one.
 pub(crate) async fn require_quorum_of_others(via: &Via) -> Result<(), Problem> {
     let status = via.client.status().await?;
-    // It is part of no quorum.
+    // A learner or a member without a leader is not part of a quorum.
     if status.leader == 0 || status.is_learner {
         return Ok(());
     }
@@ -19,13 +19,14 @@ pub(crate) async fn require_quorum_of_others(via: &Via) -> Result<(), Problem> {
     if keeps_quorum(voters, healthy) {
         return Ok(());
     }
-    let what = format!("without this member {healthy} of {voters} voters would be left");
+    let what =
+        format!("stopping this member would leave {healthy} of {voters} etcd voters healthy");
     Err(Problem::new("quorum-would-be-lost", what)
-        .because("another one does not answer from here")
+        .because("another voter is unreachable from this node")
         .next("quorate check"))
 }
 
-/// Hands the local member's leadership to the one of the others that is furthest, if it leads.
+/// If the local member is the leader, transfers leadership to the voter with the highest applied index.
 pub(crate) async fn give_up_leadership(via: &Via) -> Result<(), Problem> {
     let status = via.client.status().await?;
     let header = status.header.unwrap_or_default();
@@ -36,9 +37,11 @@ pub(crate) async fn give_up_leadership(via: &Via) -> Result<(), Problem> {
     let healthy = healthy_of(via, &others, header.cluster_id).await;
     match healthy.iter().max_by_key(|(_, applied)| *applied) {
         Some((heir, _)) => via.client.move_leader(*heir).await.map_err(Problem::from),
-        None => Err(Problem::new("no-heir", "no other member could lead")
-            .because("none of them answers from here")
-            .next("quorate check")),
+        None => Err(
+            Problem::new("no-heir", "no other etcd member can become the leader")
+                .because("no other voter is reachable from this node")
+                .next("quorate check"),
+        ),
     }
 }
 

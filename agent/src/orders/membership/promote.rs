@@ -1,6 +1,6 @@
-//! Makes a learner a voter once it has caught up.
+//! Promotes a learner to a voter once it has caught up.
 
-use super::{Ending, Tries, Via, describe, has_peer_url, outcome};
+use super::{Abort, Retries, Via, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
 use crate::etcd::EtcdRefusal;
 use quorate_proto::etcd::Member;
@@ -12,15 +12,15 @@ const POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(context: &Context, order: &PromoteMember) -> Done {
     let via = Via::local(context)?;
-    let mut tries = Tries::default();
+    let mut tries = Retries::default();
     let ending = promote(&via, order, &mut tries).await;
     Ok(outcome(ending, &tries))
 }
 
-/// What the list says of the member to promote.
+/// The state of the member to promote, according to the member list.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Not there with this id and address.
+    /// No member has this ID and peer URL.
     Missing,
     AlreadyVoter,
     NotStarted,
@@ -42,12 +42,12 @@ pub fn decide(members: &[Member], order: &PromoteMember) -> Decision {
 pub(super) async fn promote(
     via: &Via,
     order: &PromoteMember,
-    tries: &mut Tries,
-) -> Result<OrderResult, Ending> {
+    tries: &mut Retries,
+) -> Result<OrderResult, Abort> {
     loop {
         let members = tries.members(via).await?;
         match decide(&members, order) {
-            Decision::Missing => return Err(Ending::Failed(missing(&members, order))),
+            Decision::Missing => return Err(Abort::Failed(missing(&members, order))),
             Decision::AlreadyVoter => return Ok(promoted(order)),
             Decision::NotStarted => {
                 tries.succeeded();
@@ -60,12 +60,12 @@ pub(super) async fn promote(
             return Ok(promoted(order));
         };
         match failure.refusal() {
-            // The answer to the question whether it has caught up, not a rejection.
+            // This only means that the learner has not caught up, so it does not count as a rejection.
             Some(EtcdRefusal::LearnerNotReady) => via.pause(POLL, &failure.problem()).await?,
             Some(EtcdRefusal::Unhealthy | EtcdRefusal::NotEnoughStarted) => {
                 tries.rejected(via, &failure).await?;
             }
-            // The list tells which: promoted by an earlier call, or removed.
+            // The member was promoted by an earlier call, or removed. The member list shows which.
             Some(EtcdRefusal::NotALearner | EtcdRefusal::MemberNotFound) => {
                 via.pause(POLL, &failure.problem()).await?;
             }
@@ -90,24 +90,24 @@ fn missing(members: &[Member], order: &PromoteMember) -> Problem {
     Problem::new(
         "member-missing",
         format!(
-            "there is no member {:x} with this address; the members are: {}",
+            "etcd has no member {:x} with this peer URL; the members are: {}",
             order.member_id,
             list.join("; ")
         ),
     )
     .at(&order.peer_url)
-    .because("the learner was removed meanwhile")
-    .next("plan again from the members as they are now")
+    .because("the learner has been removed")
+    .next("run `quorate plan` to review the current members")
 }
 
 fn not_started(order: &PromoteMember) -> Problem {
     Problem::new(
         "learner-not-started",
-        format!("the learner {:x} has not started", order.member_id),
+        format!("etcd learner {:x} has not started", order.member_id),
     )
     .at(&order.peer_url)
-    .because("its etcd does not run, or cannot reach the members' peer ports")
-    .next("look at etcd's log on that node")
+    .because("its etcd is not running, or cannot reach the other members' peer ports")
+    .next("check `quorate logs NODE etcd` for that node")
 }
 
 #[cfg(test)]

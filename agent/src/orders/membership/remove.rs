@@ -1,41 +1,41 @@
-//! Removes a member by id and address, never below a quorum of started, healthy voters.
+//! Removes a member by ID and peer URL, but only if a quorum of started, healthy voters remains.
 
-use super::{Ending, Tries, Via, describe, has_peer_url, outcome};
+use super::{Abort, Retries, Via, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdClient, EtcdRefusal};
 use quorate_proto::etcd::{Member, StatusResponse};
 use quorate_proto::v1::{OrderResult, Problem, RemoveMember};
 use std::time::{Duration, Instant};
 
-/// A healthy member answers at once; one that needs longer must not be counted on.
+/// A healthy member responds at once. A slower one does not count toward the quorum.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
-/// etcd moves leadership within an election timeout (1 s); one more for a slow disk.
+/// etcd transfers leadership within an election timeout (1 s). The other second allows for a slow disk.
 const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(context: &Context, order: &RemoveMember) -> Done {
     let via = Via::local(context)?;
     if order.dead || order.learner_only {
-        super::let_go(context, &order.peer_url).await;
+        super::close_connections(context, &order.peer_url).await;
     }
-    let mut tries = Tries::default();
+    let mut tries = Retries::default();
     let ending = remove(&via, order, &mut tries).await;
     Ok(outcome(ending, &tries))
 }
 
-/// What the list says of the member to remove.
+/// The state of the member to remove, according to the member list.
 #[derive(Debug, PartialEq)]
 pub enum Decision {
     Gone,
-    /// The id is another member's address by now, or always was.
+    /// The member with this ID has a different peer URL.
     Mismatch,
     /// The order is for a learner only.
     IsVoter,
     /// The order is for a member that has never started.
     Started,
-    /// The decision was made on other members.
+    /// The order was planned for different voters.
     VotersDiffer,
-    /// Removal costs the quorum nothing.
+    /// Removing a learner does not affect the quorum.
     Learner,
     Voter {
         target: Member,
@@ -73,7 +73,7 @@ pub fn decide(members: &[Member], order: &RemoveMember) -> Decision {
     }
 }
 
-/// Whether the voters that stay can decide without the one that goes.
+/// Whether the remaining voters have a healthy majority.
 pub fn keeps_quorum(rest: usize, healthy: usize) -> bool {
     rest > 0 && healthy > rest / 2
 }
@@ -81,23 +81,23 @@ pub fn keeps_quorum(rest: usize, healthy: usize) -> bool {
 pub(super) async fn remove(
     via: &Via,
     order: &RemoveMember,
-    tries: &mut Tries,
-) -> Result<OrderResult, Ending> {
+    tries: &mut Retries,
+) -> Result<OrderResult, Abort> {
     loop {
         let members = tries.members(via).await?;
         match decide(&members, order) {
             Decision::Gone => return Ok(OrderResult::default()),
-            Decision::Mismatch => return Err(Ending::Refused(mismatch(&members, order))),
-            Decision::IsVoter => return Err(Ending::Refused(is_voter(order))),
-            Decision::Started => return Err(Ending::Refused(started(order))),
+            Decision::Mismatch => return Err(Abort::Refused(mismatch(&members, order))),
+            Decision::IsVoter => return Err(Abort::Refused(is_voter(order))),
+            Decision::Started => return Err(Abort::Refused(started(order))),
             Decision::VotersDiffer => {
                 let expected = &order.expected_voters;
                 let problem = super::voters_differ(&members, expected, &order.peer_url);
-                return Err(Ending::Refused(problem));
+                return Err(Abort::Refused(problem));
             }
             Decision::Learner => {}
             Decision::Voter { target, rest } => {
-                make_expendable(via, &target, &rest, order.dead).await?;
+                prepare_removal(via, &target, &rest, order.dead).await?;
             }
         }
         let Err(failure) = via.client.remove(order.member_id).await else {
@@ -117,31 +117,31 @@ pub(super) async fn remove(
     }
 }
 
-/// Checks that the others can do without this voter, and takes leadership from it.
-async fn make_expendable(
+/// Checks that the other voters keep a quorum without this one, and transfers leadership away from it.
+async fn prepare_removal(
     via: &Via,
     target: &Member,
     rest: &[Member],
     dead: bool,
-) -> Result<(), Ending> {
+) -> Result<(), Abort> {
     let local = via
         .client
         .status()
         .await
-        .map_err(|failure| Ending::Failed(failure.problem()))?;
+        .map_err(|failure| Abort::Failed(failure.problem()))?;
     let header = local.header.as_ref();
     if header.is_some_and(|header| header.member_id == target.id) {
-        return Err(Ending::Refused(removes_itself(target)));
+        return Err(Abort::Refused(removes_itself(target)));
     }
     let cluster = header.map(|header| header.cluster_id).unwrap_or_default();
-    let said_dead = dead.then_some(target);
-    let said_dead: Vec<Member> = said_dead.into_iter().cloned().collect();
-    if !healthy_of(via, &said_dead, cluster).await.is_empty() {
-        return Err(Ending::Refused(alive(target)));
+    let declared_dead = dead.then_some(target);
+    let declared_dead: Vec<Member> = declared_dead.into_iter().cloned().collect();
+    if !healthy_of(via, &declared_dead, cluster).await.is_empty() {
+        return Err(Abort::Refused(alive(target)));
     }
     let healthy = healthy_of(via, rest, cluster).await;
     if !keeps_quorum(rest.len(), healthy.len()) {
-        return Err(Ending::Refused(would_lose_quorum(target, rest, &healthy)));
+        return Err(Abort::Refused(would_lose_quorum(target, rest, &healthy)));
     }
     if local.leader == target.id {
         move_leader(via, target, &healthy).await;
@@ -149,7 +149,7 @@ async fn make_expendable(
     Ok(())
 }
 
-/// Those that answer now, each with the index that it has applied.
+/// Returns the ID and applied index of each member that is healthy now.
 pub(super) async fn healthy_of(via: &Via, rest: &[Member], cluster: u64) -> Vec<(u64, u64)> {
     let mut probes = tokio::task::JoinSet::new();
     for member in rest {
@@ -171,7 +171,7 @@ pub(super) async fn healthy_of(via: &Via, rest: &[Member], cluster: u64) -> Vec<
     healthy
 }
 
-/// The process at a member's address has to be that member, of this cluster, following a leader.
+/// The process at a member's address must be that member, belong to this cluster, and have a leader.
 fn is_healthy(status: &StatusResponse, id: u64, cluster: u64) -> bool {
     let itself = status
         .header
@@ -180,7 +180,7 @@ fn is_healthy(status: &StatusResponse, id: u64, cluster: u64) -> bool {
     itself && status.leader != 0 && !status.is_learner
 }
 
-/// A planned hand-over spares the cluster an election. A leader that cannot be asked any more steps down by its removal.
+/// A leadership transfer avoids an election. An unreachable leader steps down when it is removed.
 async fn move_leader(via: &Via, target: &Member, healthy: &[(u64, u64)]) {
     let Some((heir, _)) = healthy.iter().max_by_key(|(_, applied)| *applied) else {
         return;
@@ -191,7 +191,7 @@ async fn move_leader(via: &Via, target: &Member, healthy: &[(u64, u64)]) {
         };
         let leader = EtcdClient::new(&access, PROBE_WITHIN);
         if let Err(failure) = leader.move_leader(*heir).await {
-            tracing::warn!(member = %describe(target), "leadership stays until removal: {}", failure.problem());
+            tracing::warn!(member = %describe(target), "cannot transfer leadership before the removal: {}", failure.problem());
             continue;
         }
         let since = Instant::now();
@@ -210,49 +210,55 @@ fn mismatch(members: &[Member], order: &RemoveMember) -> Problem {
     Problem::new(
         "member-mismatch",
         format!(
-            "the member {:x} has another address; the members are: {}",
+            "etcd member {:x} has a different peer URL; the members are: {}",
             order.member_id,
             list.join("; ")
         ),
     )
     .at(&order.peer_url)
-    .next("plan again from the members as they are now")
+    .next("run `quorate plan` to review the current members")
 }
 
 fn is_voter(order: &RemoveMember) -> Problem {
     Problem::new(
         "member-is-voter",
-        format!("the member {:x} is a voter by now", order.member_id),
+        format!("etcd member {:x} is now a voter", order.member_id),
     )
     .at(&order.peer_url)
-    .because("it was promoted since the decision")
-    .next("plan again from the members as they are now")
+    .because("it was promoted after this step was planned")
+    .next("run `quorate plan` to review the current members")
 }
 
 fn started(order: &RemoveMember) -> Problem {
     Problem::new(
         "member-started",
-        format!("the member {:x} has started by now", order.member_id),
+        format!(
+            "etcd member {:x} has started in the meantime",
+            order.member_id
+        ),
     )
     .at(&order.peer_url)
-    .because("somebody meant it")
-    .next("quorate status shows it, and the command that removes it")
+    .because("someone probably added it on purpose")
+    .next("run `quorate status` to see the member and the command that removes it")
 }
 
 fn alive(target: &Member) -> Problem {
-    Problem::new("member-alive", "it was said to be dead, and it answers")
-        .at(describe(target))
-        .because("only its agent is away")
-        .next("bring its agent back and remove it without --dead, or power the machine off")
+    Problem::new(
+        "member-alive",
+        "the etcd member was declared dead, but it still responds",
+    )
+    .at(describe(target))
+    .because("only its agent is unreachable")
+    .next("start its agent and remove the node without --dead, or power the machine off")
 }
 
 fn removes_itself(target: &Member) -> Problem {
     Problem::new(
         "member-removes-itself",
-        "a voter is not removed through itself",
+        "an etcd voter cannot remove itself",
     )
     .at(describe(target))
-    .because("it stops with its removal, and the answer with it")
+    .because("it would stop before it could reply")
     .next("send the order to another healthy member")
 }
 
@@ -263,9 +269,9 @@ fn would_lose_quorum(target: &Member, rest: &[Member], healthy: &[(u64, u64)]) -
         .map(describe)
         .collect();
     let what = match rest {
-        [] => "it is the last voter; without it the cluster's data is gone".to_owned(),
+        [] => "it is the last voter; removing it would destroy the cluster's data".to_owned(),
         _ => format!(
-            "{} of the {} voters that stay are healthy, {} are needed; not healthy: {}",
+            "{} of the {} remaining voters are healthy, but {} are required; unhealthy: {}",
             healthy.len(),
             rest.len(),
             rest.len() / 2 + 1,
@@ -274,7 +280,7 @@ fn would_lose_quorum(target: &Member, rest: &[Member], healthy: &[(u64, u64)]) -
     };
     Problem::new("quorum-would-be-lost", what)
         .at(describe(target))
-        .next("bring those members up, or add another one first")
+        .next("restore those members, or add another member first")
 }
 
 #[cfg(test)]
@@ -298,13 +304,13 @@ mod tests {
         again.peer_ur_ls = vec!["https://10.0.0.4:2380".into()];
         for (members, learner_only, decision) in [
             (vec![voter(1)], false, Decision::Gone),
-            // Its address under another id is another member: not this order's to touch.
+            // The same peer URL with another ID is a different member, which this order must not remove.
             (vec![voter(1), again], false, Decision::Gone),
             (vec![voter(1), moved], false, Decision::Mismatch),
             (vec![voter(1), learner(4, "")], true, Decision::Learner),
             (vec![voter(1), learner(4, "n4")], false, Decision::Learner),
             (vec![voter(1), voter(4)], true, Decision::IsVoter),
-            // Another change was made since the decision.
+            // The membership changed after the order was planned.
             (vec![voter(1), voter(4)], false, Decision::VotersDiffer),
             (
                 vec![voter(1), voter(2), voter(3), voter(4)],
@@ -329,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_never_started() {
+    fn unstarted_only_refuses_a_started_member() {
         let mut unstarted = voter(4);
         unstarted.name.clear();
         for (target, decision) in [
@@ -361,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn quorum_of_those_that_stay() {
+    fn the_remaining_voters_need_a_healthy_majority() {
         for (rest, healthy, kept) in [
             (0, 0, false),
             (1, 0, false),

@@ -1,10 +1,10 @@
-//! Membership orders against real etcd processes.
+//! Tests the membership orders against real etcd processes.
 
 use super::*;
 use crate::etcd::testing::TestCluster;
 use quorate_proto::v1::{AddMember, MemberAddress, PromoteMember, RemoveMember};
 
-/// Above etcd's health interval of 5 s, with room for a busy machine.
+/// Well above etcd's health interval of 5 s, to allow for a busy machine.
 const AMPLE: Duration = Duration::from_secs(60);
 
 pub(super) fn voter(id: u64) -> Member {
@@ -45,19 +45,19 @@ fn order_to_add(cluster: &TestCluster, number: u8, expected_voters: Vec<u64>) ->
 }
 
 async fn add(cluster: &TestCluster, order: &AddMember) -> Outcome {
-    let mut tries = Tries::default();
+    let mut tries = Retries::default();
     let ending = add::add(&via(cluster, 1, AMPLE), order, &mut tries).await;
     outcome(ending, &tries)
 }
 
 async fn promote(via: &Via, order: &PromoteMember) -> Outcome {
-    let mut tries = Tries::default();
+    let mut tries = Retries::default();
     let ending = promote::promote(via, order, &mut tries).await;
     outcome(ending, &tries)
 }
 
 async fn remove(via: &Via, order: &RemoveMember) -> Outcome {
-    let mut tries = Tries::default();
+    let mut tries = Retries::default();
     let ending = remove::remove(via, order, &mut tries).await;
     outcome(ending, &tries)
 }
@@ -67,7 +67,7 @@ fn code(outcome: &Outcome) -> &str {
     problem.map_or("", |problem| &problem.code)
 }
 
-/// Brings member `number` in as a voter and returns its id and address.
+/// Joins member `number` as a voter and returns its ID and peer URL.
 async fn join(cluster: &mut TestCluster, number: u8) -> PromoteMember {
     let order = order_to_add(cluster, number, voters(cluster).await);
     let added = add(cluster, &order).await.result;
@@ -97,7 +97,7 @@ pub async fn a_second_member_joins_and_leaves() {
     assert_eq!(again.initial_cluster, added.initial_cluster);
     assert_eq!(voters(&cluster).await, first);
 
-    // Another joiner meanwhile: one learner at a time, and the error says which one is in the way.
+    // Only one learner is allowed at a time, and the error names the existing one.
     let third = add(&cluster, &order_to_add(&cluster, 3, first.clone())).await;
     assert_eq!(code(&third), "learner-in-the-way");
     assert_eq!(third.result.rejected_calls, 1);
@@ -115,15 +115,15 @@ pub async fn a_second_member_joins_and_leaves() {
     let through_first = via(&cluster, 1, AMPLE);
     let promoted = promote(&through_first, &target).await.result;
     assert_eq!(promoted.status(), OrderStatus::Succeeded, "{promoted:?}");
-    // The reply was lost: the list tells that it is done.
+    // After a lost reply, the member list shows that the promotion is done.
     let promoted = promote(&through_first, &target).await.result;
     assert_eq!(promoted.status(), OrderStatus::Succeeded);
-    // As above for the add: it is a voter that the decision did not know.
+    // A repeated add also succeeds, because the order did not expect this voter.
     assert_eq!(
         add(&cluster, &order).await.result.member_id,
         added.member_id
     );
-    // And one that the decision counted as old is not joined over.
+    // An add is refused if its peer URL belongs to an expected voter.
     let both = voters(&cluster).await;
     let taken = add(&cluster, &order_to_add(&cluster, 2, both)).await;
     assert_eq!(code(&taken), "peer-url-taken");
@@ -133,9 +133,7 @@ pub async fn a_second_member_joins_and_leaves() {
         member_id: target.member_id,
         peer_url: target.peer_url.clone(),
         learner_only: true,
-        expected_voters: Vec::new(),
-        dead: false,
-        unstarted_only: false,
+        ..RemoveMember::default()
     };
     assert_eq!(
         code(&remove(&through_first, &removal).await),
@@ -148,7 +146,7 @@ pub async fn a_second_member_joins_and_leaves() {
     removal.expected_voters = voters(&cluster).await;
     let itself = remove(&via(&cluster, 2, AMPLE), &removal).await;
     assert_eq!(code(&itself), "member-removes-itself");
-    // It was said to be dead, and is not.
+    // The member is declared dead but is still running.
     removal.dead = true;
     let alive = remove(&through_first, &removal).await;
     assert_eq!(code(&alive), "member-alive");
@@ -162,7 +160,7 @@ pub async fn a_second_member_joins_and_leaves() {
     let gone = promote(&through_first, &target).await;
     assert_eq!(code(&gone), "member-missing");
 
-    // Back under the same name and address, without its data, as another member.
+    // The node rejoins as a new member with the same name and address, without its data.
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.home(2)).unwrap();
     let again = join(&mut cluster, 2).await;
@@ -170,11 +168,11 @@ pub async fn a_second_member_joins_and_leaves() {
     assert_ne!(again.member_id, target.member_id);
     let late = remove(&through_first, &removal).await.result;
     assert_eq!(late.status(), OrderStatus::Succeeded, "{late:?}");
-    assert_eq!(voters(&cluster).await.len(), 2, "an old order is no order");
+    assert_eq!(voters(&cluster).await.len(), 2, "the order was stale");
 }
 
 #[tokio::test]
-async fn leadership_is_handed_on_before_a_member_ends() {
+async fn leadership_is_transferred_before_a_member_stops() {
     let mut cluster = TestCluster::start().await;
     join(&mut cluster, 2).await;
     let both = [via(&cluster, 1, AMPLE), via(&cluster, 2, AMPLE)];
@@ -183,7 +181,7 @@ async fn leadership_is_handed_on_before_a_member_ends() {
     let first = status.header.unwrap().member_id;
     for _ in 0..2 {
         let before = leader().await;
-        // A member that does not lead has nothing to hand on: only one of the two moves it.
+        // Only the leader can transfer leadership.
         let leads = usize::from(first != before);
         before_stop::give_up_leadership(&both[leads]).await.unwrap();
         let since = Instant::now();
@@ -206,10 +204,8 @@ async fn the_last_voter_stays() {
     let removal = RemoveMember {
         member_id: voters(&cluster).await[0],
         peer_url: cluster.address(1).peer_url,
-        learner_only: false,
         expected_voters: voters(&cluster).await,
-        dead: false,
-        unstarted_only: false,
+        ..RemoveMember::default()
     };
     let refused = remove(&via(&cluster, 1, AMPLE), &removal).await;
     assert_eq!(refused.result.status(), OrderStatus::Refused);
@@ -217,20 +213,18 @@ async fn the_last_voter_stays() {
 }
 
 #[tokio::test]
-async fn a_ghost_learner_is_removed() {
+async fn a_stale_learner_is_removed() {
     let cluster = TestCluster::start().await;
     let first = voters(&cluster).await;
     let order = order_to_add(&cluster, 2, first.clone());
-    let ghost = add(&cluster, &order).await.result.member_id;
+    let stale = add(&cluster, &order).await.result.member_id;
 
     let through_first = via(&cluster, 1, AMPLE);
     let mut removal = RemoveMember {
-        member_id: ghost,
+        member_id: stale,
         peer_url: cluster.address(3).peer_url,
         learner_only: true,
-        expected_voters: Vec::new(),
-        dead: false,
-        unstarted_only: false,
+        ..RemoveMember::default()
     };
     let mismatch = remove(&through_first, &removal).await;
     assert_eq!(code(&mismatch), "member-mismatch");
@@ -240,11 +234,11 @@ async fn a_ghost_learner_is_removed() {
 
     let again = add(&cluster, &order).await.result;
     assert_eq!(again.status(), OrderStatus::Succeeded, "{again:?}");
-    assert_ne!(again.member_id, ghost);
+    assert_ne!(again.member_id, stale);
 }
 
 #[tokio::test]
-async fn a_decision_on_other_voters_is_refused() {
+async fn an_order_planned_for_other_voters_is_refused() {
     let cluster = TestCluster::start().await;
     let first = voters(&cluster).await[0];
     let refused = add(&cluster, &order_to_add(&cluster, 2, vec![first, 7])).await;
@@ -258,12 +252,12 @@ async fn a_decision_on_other_voters_is_refused() {
     );
 }
 
-/// Grows to three, so that etcd's health interval is met on the way, then takes the leader out, then loses the quorum.
+/// Grows to three members, which runs into etcd's health interval, then removes the leader, then loses the quorum.
 #[tokio::test]
 async fn quorum_is_kept() {
     let mut cluster = TestCluster::start().await;
     let second = join(&mut cluster, 2).await;
-    // Too early by etcd's 5 s: the calls that it refuses are counted, and the order ends well all the same.
+    // This add comes before etcd's 5 s have passed. The rejected calls are counted, and the order still succeeds.
     let order = order_to_add(&cluster, 3, voters(&cluster).await);
     let added = add(&cluster, &order).await.result;
     assert_eq!(added.status(), OrderStatus::Succeeded, "{added:?}");
@@ -276,7 +270,7 @@ async fn quorum_is_kept() {
     let promoted = promote(&via(&cluster, 1, AMPLE), &third).await.result;
     assert_eq!(promoted.status(), OrderStatus::Succeeded, "{promoted:?}");
 
-    // The first member leads: leadership goes to another one before the removal.
+    // The first member is the leader, so leadership is transferred before the removal.
     let first = RemoveMember {
         member_id: EtcdClient::new(&cluster.access(1), CALL_WITHIN)
             .status()
@@ -284,10 +278,8 @@ async fn quorum_is_kept() {
             .unwrap()
             .leader,
         peer_url: cluster.address(1).peer_url,
-        learner_only: false,
         expected_voters: voters(&cluster).await,
-        dead: false,
-        unstarted_only: false,
+        ..RemoveMember::default()
     };
     let removed = remove(&via(&cluster, 2, AMPLE), &first).await.result;
     assert_eq!(removed.status(), OrderStatus::Succeeded, "{removed:?}");
@@ -295,15 +287,12 @@ async fn quorum_is_kept() {
     let through_second = via(&cluster, 2, AMPLE);
     assert_eq!(through_second.members().await.unwrap().len(), 2);
 
-    // Of the two that are left, the third dies: nothing is decided without a linearizable list.
+    // One of the two remaining members dies. Without a linearizable read, no decision is made.
     cluster.kill(3);
     let removal = RemoveMember {
         member_id: third.member_id,
         peer_url: third.peer_url,
-        learner_only: false,
-        expected_voters: Vec::new(),
-        dead: false,
-        unstarted_only: false,
+        ..RemoveMember::default()
     };
     let stuck = remove(&via(&cluster, 2, Duration::from_secs(3)), &removal).await;
     assert_eq!(stuck.result.status(), OrderStatus::Failed);
@@ -316,7 +305,7 @@ async fn quorum_is_kept() {
 }
 
 #[tokio::test]
-async fn a_member_does_not_stop_beside_one_that_has_just_died() {
+async fn a_member_refuses_to_stop_after_another_has_died() {
     let mut cluster = TestCluster::start().await;
     join(&mut cluster, 2).await;
     join(&mut cluster, 3).await;

@@ -20,81 +20,80 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// A busy machine may miss a call, or have a write that takes longer than a hold.
-const TURNS: u32 = 3;
-/// From one call to the next. Half of it is the clients': those that were held send again within a second, and are to get through.
-const BEAT: Duration = Duration::from_secs(2);
+/// A busy machine may miss a call, or have a write that outlasts a pause.
+const ROUNDS: u32 = 3;
+/// The interval between calls. Half of it is left for the paused clients, which retransmit within a second and must get through.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// The orders of all voters start within some hundred milliseconds, on a busy machine within some seconds.
 const MEET_WITHIN: Duration = Duration::from_secs(5);
-/// How long a call can be seen: shorter than a hold, so that none answers it twice.
+/// How long a call is visible. It is shorter than a pause, so that no voter answers it twice.
 const CALLS_FOR: Duration = Duration::from_millis(500);
-/// Between two looks at the others, or at etcd's numbers.
-const LOOK: Duration = Duration::from_millis(10);
-/// That nothing is under way is believed when it was read so often in a row: etcd may first have to read what has arrived.
+/// The interval for polling the other voters and etcd's metrics.
+const POLL: Duration = Duration::from_millis(10);
+/// How many consecutive reads must show no pending proposal. etcd may not yet have read a request that has arrived.
 const IDLE_READS: u32 = 2;
 
 pub async fn run(context: &Context, order: &HandOver) -> Done {
     let access = EtcdAccess::required(&context.paths)?.from(traffic_pause::EXEMPT);
     let via = Via::new(access, context.deadline);
-    let told = |failure: crate::etcd::EtcdFailure| failure.problem();
-    let status = via.client.status().await.map_err(told)?;
+    let status = via.client.status().await?;
     if status.leader != order.leader {
-        context.say("another member leads already");
+        context.say("another member is already the leader");
         return Ok(Outcome::done());
     }
     let itself = status.header.unwrap_or_default().member_id;
-    // From here on only what the machines themselves show is asked: some may hold already.
-    let members = via.members().await.map_err(told)?;
+    // From here on, use only the signals of the other nodes, because some may already have paused their clients.
+    let members = via.members().await?;
     let (leader, others): (Vec<Member>, Vec<Member>) = members
         .into_iter()
         .filter(|member| !member.is_learner)
         .partition(|member| member.id == order.leader);
     if itself == order.leader {
-        lead_over(context, &via, order.heir, &addresses(&others).await).await?;
+        transfer(context, &via, order.heir, &addresses(&others).await).await?;
     } else {
         follow(context, &addresses(&leader).await).await;
     }
     Ok(Outcome::done())
 }
 
-/// A voter that stays. That it could not hold its clients is no failure of the removal.
+/// Runs on a follower. A failure to pause its clients does not fail the removal.
 async fn follow(context: &Context, leader: &[Vec<SocketAddr>]) {
     context.say(match answer_calls(leader).await {
-        Ok(Some(held)) => format!("held its clients for {} ms", held.as_millis()),
-        Ok(None) => "no other member took the lead while it held its clients".to_owned(),
+        Ok(Some(held)) => format!("paused etcd clients for {} ms", held.as_millis()),
+        Ok(None) => "the etcd leader did not change while clients were paused".to_owned(),
         Err(problem) => {
-            format!("does not hold its clients meanwhile, a write of theirs may be lost: {problem}")
+            format!("cannot pause etcd clients, so a write may be lost: {problem}")
         }
     });
 }
 
-/// How long clients were held until another member led; none if no other did.
+/// Returns how long clients were paused until the leader changed, or `None` if it did not change.
 async fn answer_calls(leader: &[Vec<SocketAddr>]) -> Result<Option<Duration>, Problem> {
     let before = metrics::read().await?.leaders;
     let gate = Gate::open(CLIENT_PORT, Service::Pauses).await?;
-    let held = take_turns(&gate, leader, before).await;
+    let held = pause_in_rounds(&gate, leader, before).await;
     gate.close().await?;
     held
 }
 
-async fn take_turns(
+async fn pause_in_rounds(
     gate: &Gate,
     leader: &[Vec<SocketAddr>],
     before: u64,
 ) -> Result<Option<Duration>, Problem> {
     gate.show(Sign::Ready, MEET_WITHIN).await?;
-    for _ in 0..TURNS {
+    for _ in 0..ROUNDS {
         if !called(leader, before).await? {
             break;
         }
-        if let Some(held) = one_turn(gate, before).await? {
+        if let Some(held) = pause_once(gate, before).await? {
             return Ok(Some(held));
         }
     }
     Ok(None)
 }
 
-/// Waits for the leader's call. There will be none once another member leads.
+/// Waits for the leader's call. Returns false on timeout or once the leader has changed.
 async fn called(leader: &[Vec<SocketAddr>], before: u64) -> Result<bool, Problem> {
     let since = Instant::now();
     while since.elapsed() < MEET_WITHIN {
@@ -104,20 +103,20 @@ async fn called(leader: &[Vec<SocketAddr>], before: u64) -> Result<bool, Problem
         if metrics::read().await?.leaders > before {
             return Ok(false);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL).await;
     }
     Ok(false)
 }
 
-async fn one_turn(gate: &Gate, before: u64) -> Result<Option<Duration>, Problem> {
+async fn pause_once(gate: &Gate, before: u64) -> Result<Option<Duration>, Problem> {
     let hold = gate.hold().await?;
-    let led = leads_meanwhile(gate, &hold, before).await;
+    let led = leader_changes(gate, &hold, before).await;
     gate.release().await?;
     Ok(led?.then(|| hold.elapsed()))
 }
 
-/// Shows when nothing is under way any more; whether another member leads before the hold is over.
-async fn leads_meanwhile(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, Problem> {
+/// Signals when no request is in flight. Returns whether the leader changed before the pause expired.
+async fn leader_changes(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, Problem> {
     let mut idle = 0;
     while !hold.over() {
         let now = metrics::read().await?;
@@ -128,13 +127,13 @@ async fn leads_meanwhile(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, 
         if idle == IDLE_READS && hold.lasts() {
             gate.show(Sign::Holds, hold.rest()).await?;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL).await;
     }
     Ok(false)
 }
 
-/// The leader's own part. It moves the leadership in any case: a removal does not fail of a write that may be lost.
-async fn lead_over(
+/// Runs on the leader. It transfers leadership even if pausing fails, because a possibly lost write must not block a removal.
+async fn transfer(
     context: &Context,
     via: &Via,
     heir: u64,
@@ -151,30 +150,27 @@ async fn lead_over(
     }
     moved?;
     let how = match held {
-        Ok((hold, true)) => format!(
-            "its clients were held for {} ms",
-            hold.elapsed().as_millis()
-        ),
-        Ok((_, false)) => "not all voters held their clients, a write may be lost".to_owned(),
-        Err(problem) => format!("clients were not held, a write may be lost: {problem}"),
+        Ok((hold, true)) => format!("clients were paused for {} ms", hold.elapsed().as_millis()),
+        Ok((_, false)) => "not all voters paused their clients, so a write may be lost".to_owned(),
+        Err(problem) => format!("clients were not paused, so a write may be lost: {problem}"),
     };
-    context.say(format!("handed the leadership to {heir:x}; {how}"));
+    context.say(format!("transferred etcd leadership to {heir:x}; {how}"));
     Ok(())
 }
 
-/// Returns while clients are held, and whether all others hold theirs.
+/// Pauses the local clients, and returns the active pause and whether all other voters have paused theirs.
 async fn call_until_all_hold(
     gate: &Gate,
     others: &[Vec<SocketAddr>],
 ) -> Result<(Hold, bool), Problem> {
-    // Who is not there by then will not be there for a later call either.
+    // A voter that is not ready by now will also miss the later calls.
     let mut left = if all_are_ready(others).await {
-        TURNS
+        ROUNDS
     } else {
         1
     };
     loop {
-        let next = tokio::time::Instant::now() + BEAT;
+        let next = tokio::time::Instant::now() + ROUND_INTERVAL;
         gate.show(Sign::Call, CALLS_FOR).await?;
         let hold = gate.hold().await?;
         let all = all_hold(&hold, others).await?;
@@ -193,7 +189,7 @@ async fn all_are_ready(others: &[Vec<SocketAddr>]) -> bool {
         if since.elapsed() >= MEET_WITHIN {
             return false;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL).await;
     }
     true
 }
@@ -206,12 +202,12 @@ async fn all_hold(hold: &Hold, others: &[Vec<SocketAddr>]) -> Result<bool, Probl
         if idle >= IDLE_READS && all_show(Sign::Holds, others).await {
             return Ok(true);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL).await;
     }
     Ok(false)
 }
 
-/// Each of them at one of its addresses at least.
+/// Whether every member shows the signal on at least one of its addresses.
 async fn all_show(sign: Sign, members: &[Vec<SocketAddr>]) -> bool {
     let mut looks = JoinSet::new();
     for addresses in members {
@@ -228,7 +224,7 @@ async fn all_show(sign: Sign, members: &[Vec<SocketAddr>]) -> bool {
     looks.join_all().await.into_iter().all(|shown| shown)
 }
 
-/// Where each member's clients come in.
+/// Resolves each member's client addresses.
 async fn addresses(members: &[Member]) -> Vec<Vec<SocketAddr>> {
     let mut all = Vec::new();
     for member in members {

@@ -1,4 +1,4 @@
-//! A member of an etcd cluster of its own. Asked to end, etcd hands leadership on by itself where there is anybody to take it.
+//! Stops and starts a standalone etcd member. On shutdown, etcd transfers leadership by itself if another member can take it.
 
 use crate::context::Context;
 use crate::etcd::standalone::{health, ownership, unit};
@@ -6,7 +6,7 @@ use crate::host::service;
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
-/// One that has others to talk to answers within seconds. Longer is not waited for: it may be the first of them to start.
+/// A member with running peers responds within seconds. The wait is short, because this member may be the first to start.
 const SHOWS_WITHIN: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
 

@@ -1,4 +1,4 @@
-//! A node of Kubernetes: first the kubelet, which would start anew what ends, then its containers.
+//! Stops and starts a Kubernetes node. The kubelet stops before the containers, because it would restart them.
 
 use crate::containerd;
 use crate::containerd::containers::{self, Stage};
@@ -12,7 +12,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
     context.say("stopping the kubelet");
     service::stop_and_disable(kubelet::UNIT).await?;
     if service::active_state(containerd::UNIT).await? != "active" {
-        context.say("containerd does not run, and so nothing else does");
+        context.say("containerd is not running, so there are no containers to stop");
         return Ok(());
     }
     for stage in Stage::ALL {
@@ -21,7 +21,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The kubelet starts what is to run here: a control plane's own pods from its manifests, all others once an API server answers.
+/// The kubelet starts the static pods from their manifests, and all other pods once an API server responds.
 pub async fn start(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
     context.say("starting the kubelet");

@@ -24,7 +24,7 @@ pub async fn start(context: &Context) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Without our configuration, whatever runs there is not ours.
+/// HAProxy belongs to quorate only if quorate has configured it.
 pub fn is_ours(context: &Context) -> Result<bool, Problem> {
     Ok(!markers::load(&context.paths)?.load_balancer.is_empty())
 }

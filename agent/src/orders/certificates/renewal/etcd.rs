@@ -1,6 +1,6 @@
 //! Renews the certificates of a standalone etcd member. Nothing restarts: etcd and the agent read them for each connection.
 
-use super::{answers, old, renew_pair};
+use super::{is_verifiable, old, renew_pair};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::etcd::standalone::{certificates, health, ownership};
 use crate::host::key_pair::Pair;
@@ -25,7 +25,7 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     }
     for serving in &subject.serving {
         if old(&serving.pair, since)?.is_some() {
-            let own = subject.own_key;
+            let own = subject.grant_key_access;
             renew_pair(
                 context,
                 &subject.authority,
@@ -37,11 +37,11 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
         }
     }
     let serving = subject.serving.iter();
-    for serving in serving.filter(|it| answers(it.address.port(), without_quorum)) {
+    for serving in serving.filter(|it| is_verifiable(it.address.port(), without_quorum)) {
         verify::served(context, serving).await?;
     }
     if !without_quorum {
-        // With the new client certificate.
+        // Verify that etcd accepts the new client certificate.
         health::serves(context, &health::client(context)?).await?;
     }
     Ok(Outcome::done())

@@ -1,7 +1,7 @@
 //! Renews the certificates that `kubeadm certs renew all` would. kubeadm is not used, because a kill between its writes of key and
 //! certificate leaves the API server with a mismatched pair. The kubelet renews its own certificate unless that has expired.
 
-use super::{answers, is_older, kubelet, old, reissue, renew_pair, unreadable};
+use super::{is_older, is_verifiable, kubelet, old, reissue, renew_pair, unreadable};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::PEER_PORT;
 use crate::host::files;
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 use zeroize::Zeroizing;
 
-/// An authority, and the pairs that it signs, below the pki folder.
+/// Each CA with the pairs that it signs, relative to the pki directory.
 const PAIRS: [(&str, &[&str]); 3] = [
     ("ca", &["apiserver", "apiserver-kubelet-client"]),
     ("front-proxy-ca", &["front-proxy-client"]),
@@ -34,7 +34,7 @@ const PAIRS: [(&str, &[&str]); 3] = [
         ],
     ),
 ];
-/// What serves, and on which port of the node's address.
+/// The serving certificates and their ports on the node's address.
 const SERVING: [(&str, u16); 3] = [
     ("apiserver", API_PORT),
     ("etcd/server", 2379),
@@ -45,14 +45,14 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     ownership::require(context)?;
     let layout = Layout::of(&context.paths);
     if !layout.pki().join("apiserver.crt").exists() {
-        // A worker: its kubelet renews the only one it has.
+        // A worker has only the kubelet's certificate, which the kubelet renews.
         return Ok(Outcome::done());
     }
     for (authority, stems) in PAIRS {
         renew_pairs(context, authority, stems, since)?;
     }
     let changes = kubeconfigs(&layout, since)?;
-    let kubelets = kubelet::ended(&layout, since)?;
+    let kubelets = kubelet::renew_if_expired(&layout, since)?;
     let kubelet_conf = layout.kubernetes(KUBELET_CONF);
     let read = changes.iter().map(|(file, _)| file.as_path());
     let read = read.chain(kubelets.iter().map(|_| kubelet_conf.as_path()));
@@ -68,7 +68,7 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     }
     let address = context.node_address()?;
     for (stem, port) in SERVING {
-        if !answers(port, without_quorum) {
+        if !is_verifiable(port, without_quorum) {
             continue;
         }
         let serving = Serving {
@@ -83,7 +83,7 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     Ok(Outcome::done())
 }
 
-/// The authority's key is read only if something is to be signed: it may be kept elsewhere.
+/// Reads the CA key only if a certificate needs renewal, because the key may be stored off the node.
 fn renew_pairs(
     context: &Context,
     authority: &str,
@@ -134,10 +134,10 @@ fn kubeconfigs(
         let changed = with_pair(&text, &new.issued.cert_pem, &new.key_pem).map_err(|reason| {
             Problem::new(
                 "kubeconfig",
-                format!("cannot change a kubeconfig: {reason}"),
+                format!("cannot update the kubeconfig: {reason}"),
             )
             .at(file.display().to_string())
-            .because("not written by kubeadm, or edited by hand")
+            .because("kubeadm did not write the file, or it was edited by hand")
             .next("renew it with `kubeadm certs renew`")
         })?;
         changes.push((file, changed));
@@ -145,7 +145,7 @@ fn kubeconfigs(
     Ok(changes)
 }
 
-/// The folder's part of a stem belongs to the folder.
+/// A stem may include a subdirectory, as in `etcd/peer`.
 fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
     match stem.split_once('/') {
         Some((folder, stem)) => Pair::new(layout.pki().join(folder), stem),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn renews_the_old_and_leaves_the_new() {
+    fn renews_only_certificates_issued_before_the_cutoff() {
         let root = tempfile::tempdir().unwrap();
         let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
         let layout = Layout::of(&context.paths);
@@ -210,10 +210,10 @@ mod tests {
             old.abs_diff(new) < Duration::from_secs(5),
             "{old:?} {new:?}"
         );
-        // Again, with the same order: nothing.
+        // Repeating the order changes nothing.
         renew_pairs(&context, "ca", PAIRS[0].1, since).unwrap();
         assert_eq!(read("apiserver").0, certificate);
-        // And just ordered: what was issued after the order was made is new enough.
+        // A certificate issued after the order was created is new enough.
         let seconds = now
             .duration_since(SystemTime::UNIX_EPOCH)
             .unwrap()
@@ -221,7 +221,7 @@ mod tests {
         let ordered = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
         renew_pairs(&context, "ca", PAIRS[0].1, ordered).unwrap();
         assert_eq!(read("apiserver").0, certificate);
-        // Here it is two hours earlier than where it was ordered: once, and no more.
+        // A node whose clock is two hours behind the coordinator's renews only once.
         let later = ordered + Duration::from_secs(2 * 3600);
         renew_pairs(&context, "ca", PAIRS[0].1, later).unwrap();
         let renewed = read("apiserver").0;
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn renews_inside_kubeconfigs_but_the_kubelets() {
+    fn renews_every_kubeconfig_except_the_kubelets() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let layout = Layout::of(&paths);

@@ -13,8 +13,8 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 use zeroize::Zeroizing;
 
-/// Its file with a new one, if the present one has ended.
-pub fn ended(
+/// Returns the path and new content of the certificate file if the current certificate has expired.
+pub fn renew_if_expired(
     layout: &Layout<'_>,
     since: SystemTime,
 ) -> Result<Option<(PathBuf, Zeroizing<String>)>, Problem> {
@@ -23,14 +23,14 @@ pub fn ended(
         return Ok(None);
     };
     let both = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
-    // One that cannot be read is the kubelet's matter.
-    let has_ended = first_certificate(&both).is_some_and(|it| it.not_after <= SystemTime::now());
-    if !has_ended {
+    // A certificate that cannot be parsed is left to the kubelet.
+    let expired = first_certificate(&both).is_some_and(|it| it.not_after <= SystemTime::now());
+    if !expired {
         return Ok(None);
     }
-    // The link stays: a kubelet does not renew a plain file.
+    // Keep the symbolic link, because the kubelet does not renew a regular file.
     let file = fs::canonicalize(&link).map_err(|error| {
-        Problem::new("file", format!("cannot follow a link: {error}"))
+        Problem::new("file", format!("cannot resolve the symbolic link: {error}"))
             .at(link.display().to_string())
     })?;
     let new = reissue(&load_ca(layout, "ca")?, &both, &both, None, since)?;
@@ -49,12 +49,15 @@ mod tests {
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
     #[test]
-    fn renewed_only_once_it_has_ended() {
+    fn renews_only_an_expired_certificate() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let layout = Layout::of(&paths);
         let now = SystemTime::now();
-        assert!(ended(&layout, now).unwrap().is_none(), "there is none");
+        assert!(
+            renew_if_expired(&layout, now).unwrap().is_none(),
+            "no certificate exists"
+        );
 
         let ca = Authority::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
         for (name, text) in [("ca.crt", ca.cert_pem()), ("ca.key", ca.key_pem().as_str())] {
@@ -70,15 +73,15 @@ mod tests {
             usage: Usage::Client,
             validity: 365 * DAY,
         };
-        for (age, has_ended) in [(364, false), (366, true)] {
+        for (age, expired) in [(364, false), (366, true)] {
             let pair = ca.issue(&leaf, now - age * DAY).unwrap();
             let both = format!("{}{}", pair.issued.cert_pem, pair.key_pem.as_str());
             files::write_atomic(&file, both.as_bytes(), 0o600).unwrap();
             if age == 364 {
                 symlink(&file, folder.join(CURRENT)).unwrap();
             }
-            let new = ended(&layout, now).unwrap();
-            assert_eq!(new.is_some(), has_ended, "{age} days old");
+            let new = renew_if_expired(&layout, now).unwrap();
+            assert_eq!(new.is_some(), expired, "{age} days old");
             let Some((place, text)) = new else { continue };
             assert_eq!(place, fs::canonicalize(&file).unwrap(), "not the link");
             assert!(pair_matches(&text, &text));

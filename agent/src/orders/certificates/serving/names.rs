@@ -3,16 +3,16 @@
 use quorate_pki::Name;
 use std::collections::BTreeSet;
 
-/// What belongs to the member itself.
+/// The SANs that belong to the node itself.
 #[derive(Clone, Debug, Default)]
-pub struct Own {
-    /// Always there.
+pub struct NodeSans {
+    /// Always included.
     pub required: Vec<Name>,
-    /// Stays where it is, whoever wants it gone.
+    /// Never dropped if the certificate already has them.
     pub kept: Vec<Name>,
 }
 
-impl Own {
+impl NodeSans {
     fn keeps(&self, name: &Name) -> bool {
         let loopback = match name {
             Name::Ip(ip) => ip.is_loopback(),
@@ -22,7 +22,7 @@ impl Own {
     }
 }
 
-/// Under which pods call the API server, with whatever domain the cluster has.
+/// Whether pods use this name for the API server, in any cluster domain.
 fn is_service(host: &str) -> bool {
     matches!(
         host,
@@ -30,8 +30,8 @@ fn is_service(host: &str) -> bool {
     ) || host.starts_with("kubernetes.default.svc.")
 }
 
-/// Present ones in their order, then what is missing.
-pub fn wanted(present: &[Name], add: &[Name], drop: &[Name], own: &Own) -> Vec<Name> {
+/// Returns the current SANs that stay, in their order, followed by the missing ones.
+pub fn wanted(present: &[Name], add: &[Name], drop: &[Name], own: &NodeSans) -> Vec<Name> {
     let mut wanted: Vec<Name> = Vec::new();
     let present = present.iter().map(lower);
     let stays = present.filter(|name| !drop.contains(name) || own.keeps(name));
@@ -44,7 +44,7 @@ pub fn wanted(present: &[Name], add: &[Name], drop: &[Name], own: &Own) -> Vec<N
     wanted
 }
 
-/// As the other names are, which were parsed.
+/// Lowercases a DNS name, as parsing does.
 fn lower(name: &Name) -> Name {
     match name {
         Name::Dns(host) => Name::Dns(host.to_ascii_lowercase()),
@@ -66,8 +66,8 @@ mod tests {
     }
 
     #[test]
-    fn present_without_the_dropped_and_with_the_new() {
-        let own = Own {
+    fn adds_and_drops_sans_but_keeps_the_nodes_own() {
+        let own = NodeSans {
             required: parse(&["n1", "10.0.0.1"]),
             kept: parse(&["10.96.0.1"]),
         };
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn compares_as_sets_without_case() {
+    fn comparison_ignores_order_and_case() {
         let upper = [Name::Dns("N1".into()), Name::Dns("a".into())];
         assert!(same(&upper, &parse(&["a", "n1"])));
         assert!(!same(&upper, &parse(&["a"])));

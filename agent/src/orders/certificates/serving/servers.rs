@@ -1,6 +1,6 @@
 //! Lists the serving certificates of each distribution, with their CA and the addresses where they are served.
 
-use super::names::Own;
+use super::names::NodeSans;
 use crate::context::{Context, Distro};
 use crate::etcd::standalone::{certificates, ownership as etcd_claim};
 use crate::etcd::{CLIENT_PORT, PEER_PORT};
@@ -16,7 +16,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-/// One pair and where it is served.
+/// A certificate and key pair, and the address that serves it.
 pub struct Serving {
     pub pair: Pair,
     pub address: SocketAddr,
@@ -24,11 +24,11 @@ pub struct Serving {
 
 pub struct Subject {
     pub authority: Authority,
-    pub own: Own,
+    pub own: NodeSans,
     pub serving: Vec<Serving>,
-    /// Lets the server read a new key.
-    pub own_key: fn(&Path) -> Result<(), Problem>,
-    /// `None`: as long as the present one.
+    /// Gives the server read access to a new key.
+    pub grant_key_access: fn(&Path) -> Result<(), Problem>,
+    /// `None` keeps the lifetime of the current certificate.
     validity: Option<Duration>,
 }
 
@@ -41,12 +41,12 @@ impl Subject {
     }
 
     #[cfg(test)]
-    pub fn test(authority: Authority, own: Own, serving: Serving) -> Self {
+    pub fn test(authority: Authority, own: NodeSans, serving: Serving) -> Self {
         Subject {
             authority,
             own,
             serving: vec![serving],
-            own_key: |_| Ok(()),
+            grant_key_access: |_| Ok(()),
             validity: None,
         }
     }
@@ -74,7 +74,7 @@ fn kubeadm(context: &Context) -> Result<Subject, Problem> {
     let service = first_service(&ranges).or_else(|| first_service(DEFAULT_SERVICE_SUBNET));
     Ok(Subject {
         authority: pki::load_ca(&layout, "ca")?,
-        own: Own {
+        own: NodeSans {
             required: vec![name, Name::Ip(address)],
             kept: service.map(Name::Ip).into_iter().collect(),
         },
@@ -82,7 +82,7 @@ fn kubeadm(context: &Context) -> Result<Subject, Problem> {
             pair: Pair::new(layout.pki(), "apiserver"),
             address: SocketAddr::new(address, API_PORT),
         }],
-        own_key: |_| Ok(()),
+        grant_key_access: |_| Ok(()),
         validity: None,
     })
 }
@@ -97,7 +97,7 @@ fn etcd(context: &Context) -> Result<Subject, Problem> {
     };
     Ok(Subject {
         authority: certificates::required(&context.paths, context.cluster()?)?,
-        own: Own {
+        own: NodeSans {
             required: vec![
                 name,
                 Name::Ip(address),
@@ -108,7 +108,7 @@ fn etcd(context: &Context) -> Result<Subject, Problem> {
             kept: Vec::new(),
         },
         serving: vec![serving("server", CLIENT_PORT), serving("peer", PEER_PORT)],
-        own_key: certificates::show_key_to_etcd,
+        grant_key_access: certificates::show_key_to_etcd,
         validity: Some(certificates::LEAF_VALIDITY),
     })
 }
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_range_of_services() {
+    fn reads_the_service_cidr() {
         for (manifest, expected) in [
             (
                 "    - --service-cluster-ip-range=10.96.0.0/12\n",

@@ -1,6 +1,6 @@
 //! Tests that a real etcd serves new SANs.
 
-use super::names::Own;
+use super::names::NodeSans;
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::host::key_pair::Pair;
@@ -12,7 +12,7 @@ fn subject(cluster: &TestCluster) -> Subject {
     let address: std::net::SocketAddr = cluster.access(1).authority().parse().unwrap();
     Subject::test(
         cluster.authority(),
-        Own {
+        NodeSans {
             required: vec![Name::Ip(address.ip())],
             kept: Vec::new(),
         },
@@ -45,7 +45,7 @@ async fn etcd_serves_the_new_names_without_a_restart() {
             .info
     };
     let before = look().await;
-    settle(
+    update_sans(
         &context,
         &subject,
         serving,
@@ -58,11 +58,11 @@ async fn etcd_serves_the_new_names_without_a_restart() {
     assert_ne!(after.fingerprint, before.fingerprint);
     assert_eq!(after.names.len(), before.names.len() + 2);
 
-    // Again: nothing changes. Dropped: gone, and the member's own stay.
-    settle(&context, &subject, serving, &names(&["10.9.9.9"]), &[]).unwrap();
+    // A repeated order changes nothing. Dropping SANs keeps the node's own.
+    update_sans(&context, &subject, serving, &names(&["10.9.9.9"]), &[]).unwrap();
     assert_eq!(look().await.fingerprint, after.fingerprint);
     let all = names(&["lb.example", "127.0.0.1", &serving.address.ip().to_string()]);
-    settle(&context, &subject, serving, &[], &all).unwrap();
+    update_sans(&context, &subject, serving, &[], &all).unwrap();
     verify::served(&context, serving).await.unwrap();
     let pruned = look().await;
     assert!(!pruned.covers(&all[0]) && pruned.covers(&all[1]) && pruned.covers(&all[2]));
@@ -72,7 +72,7 @@ async fn etcd_serves_the_new_names_without_a_restart() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_not_served_is_no_success() {
+async fn verification_fails_if_the_old_certificate_is_served() {
     let cluster = TestCluster::start().await;
     let elsewhere = tempfile::tempdir().unwrap();
     let mut subject = subject(&cluster);
@@ -83,7 +83,7 @@ async fn a_certificate_that_is_not_served_is_no_success() {
     let (mut context, _said, _root) = context();
     context.deadline = std::time::Instant::now() + Duration::from_millis(300);
     let name = [Name::parse("lb.example").unwrap()];
-    settle(&context, &subject, &subject.serving[0], &name, &[]).unwrap();
+    update_sans(&context, &subject, &subject.serving[0], &name, &[]).unwrap();
     let problem = verify::served(&context, &subject.serving[0])
         .await
         .unwrap_err();

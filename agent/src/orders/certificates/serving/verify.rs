@@ -7,12 +7,12 @@ use crate::net::tls_probe::{Served, look};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
-/// kube-apiserver notices a changed file at once, or at its look at all of them every 60 s. etcd reads its pair at each handshake.
+/// kube-apiserver reloads a changed file at once, or at its next poll within 60 s. etcd reads its pair for each handshake.
 const SERVED_WITHIN: Duration = Duration::from_secs(90);
-/// One handshake on this machine.
+/// Timeout of one local TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(5);
-/// Between two of them: most changes are taken up within that time.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Pause between handshakes. Most servers reload within this time.
+const POLL: Duration = Duration::from_millis(100);
 
 pub async fn served(context: &Context, serving: &Serving) -> Result<(), Problem> {
     let (text, _) = serving.pair.read()?;
@@ -28,25 +28,25 @@ pub async fn served(context: &Context, serving: &Serving) -> Result<(), Problem>
         {
             return Ok(());
         }
-        if Instant::now() + LOOK_EVERY >= end {
-            return Err(unserved(serving, seen));
+        if Instant::now() + POLL >= end {
+            return Err(not_served(serving, seen));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL).await;
     }
 }
 
-fn unserved(serving: &Serving, seen: Result<Served, Problem>) -> Problem {
+fn not_served(serving: &Serving, seen: Result<Served, Problem>) -> Problem {
     let problem = Problem::new(
         "certificate-not-served",
-        "the new certificate is on disk, and the server does not present it",
+        "the server does not present the new certificate that is on disk",
     )
     .at(serving.address.to_string());
     let problem = match seen {
         Err(silent) => problem.because(format!("{}; it may be down", silent.what)),
         Ok(served) => problem.because(format!(
-            "it presents the one with serial {} still; its file watch may be stuck",
+            "it still presents the certificate with serial {}; its file watch may be stuck",
             served.info.serial
         )),
     };
-    problem.next("see quorate logs NODE kube-apiserver (or etcd); restart the server if it does not reload its certificate, then run the command again")
+    problem.next("check `quorate logs NODE kube-apiserver` (or etcd); restart the server if it does not reload its certificate, then run the command again")
 }

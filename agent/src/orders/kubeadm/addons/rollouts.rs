@@ -11,14 +11,14 @@ use std::mem::{Discriminant, discriminant};
 use std::time::{Duration, Instant};
 
 const PENDING_PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending";
-/// A running pod that is not ready this many seconds after its start is no longer expected to cure the failures of others.
+/// A pod that is still not ready this many seconds after its start is no longer expected to fix the failures of others.
 const STARTING_SECONDS: i64 = 20;
 /// Restarts after which a container that blames an unavailable service counts as looping too.
 const RESTARTS_FOR_DEPENDENCIES: u64 = 4;
 
 pub type Seen = Vec<(Workload, Rollout)>;
 
-/// The workloads with their pods. Those that do not exist are left out.
+/// Reads the workloads and their pods. Workloads that do not exist are skipped.
 pub async fn look(api: &mut Api, workloads: &[Workload]) -> Result<Seen, Problem> {
     let mut seen = Vec::new();
     for workload in workloads {
@@ -41,7 +41,7 @@ pub async fn replace_failing(api: &mut Api, seen: &Seen) -> Result<(), Problem> 
     Ok(())
 }
 
-/// The failures that have been seen, by the pod's UID.
+/// The observed failures, by pod UID.
 #[derive(Default)]
 pub struct Failures(BTreeMap<String, Record>);
 
@@ -164,7 +164,7 @@ mod tests {
         Pod::read(&pod("a", container), Timestamp::now()).unwrap()
     }
 
-    /// Each look is a second, a container status, and whether the failure is excused then.
+    /// Each observation has a time in seconds, a container status, and whether the failure is excused.
     fn persists(looks: &[(u64, Value, bool)]) -> bool {
         let (mut failures, start) = (Failures::default(), Instant::now());
         looks.iter().any(|(second, container, excused)| {

@@ -77,7 +77,7 @@ items:
 }
 
 #[tokio::test]
-async fn a_file_that_meets_a_starting_webhook_is_applied_again_with_those_after_it() {
+async fn a_file_rejected_by_a_starting_webhook_is_reapplied_with_the_later_files() {
     let api = FakeApi::start().await;
     let files = ["kind: A", "kind: B", "kind: C"];
     let (result, applied, _) = installed(&api, &files, &["", WEBHOOK], 30).await;
@@ -89,7 +89,7 @@ async fn a_file_that_meets_a_starting_webhook_is_applied_again_with_those_after_
 }
 
 #[tokio::test]
-async fn an_invalid_file_fails_at_once_and_for_good() {
+async fn an_invalid_file_fails_immediately_and_permanently() {
     let api = FakeApi::start().await;
     let (result, applied, _) = installed(
         &api,
@@ -122,7 +122,7 @@ async fn the_order_succeeds_only_when_dns_resolves() {
 }
 
 #[tokio::test]
-async fn dns_fails_for_good_once_nothing_has_been_starting_for_the_grace_period() {
+async fn dns_fails_permanently_after_the_grace_period() {
     let api = FakeApi::start().await;
     let (context, _said) = context_under(api.paths.clone(), Folder::of(&[]));
     dns::serve(&api, 2).await;
@@ -165,7 +165,7 @@ async fn dns_fails_for_good_once_nothing_has_been_starting_for_the_grace_period(
 }
 
 #[tokio::test]
-async fn a_crashing_coredns_fails_the_order_in_its_own_words() {
+async fn a_crashing_coredns_fails_the_order_with_its_log() {
     let api = FakeApi::start().await;
     put_workload(&api, &Workload::coredns(), &[crashing(2)]);
     let pod = "/api/v1/namespaces/kube-system/pods/coredns-0";
@@ -179,7 +179,7 @@ async fn a_crashing_coredns_fails_the_order_in_its_own_words() {
     );
     assert!(
         api.get(pod).is_null(),
-        "a pod that was failing before gets a new start"
+        "a pod that was already failing is recreated"
     );
 }
 

@@ -57,7 +57,7 @@ fn object() -> Value {
 }
 
 #[test]
-fn only_what_is_the_nodes() {
+fn allows_only_the_nodes_own_names() {
     let order = ApproveServing {
         nodes: vec![config("n1", "10.0.0.1"), config("n2", "10.0.0.2")],
     };
@@ -69,13 +69,13 @@ fn only_what_is_the_nodes() {
         ..ClusterConfig::default()
     };
     let foreign = foreign(&cluster, &order, &order.nodes[0]);
-    let judged = |request: &Value| judge(request, &order.nodes[0], &object(), &foreign);
+    let judged = |request: &Value| validate(request, &order.nodes[0], &object(), &foreign);
     for (subject, names, reason) in [
         (SUBJECT, NAMES, None),
         (SUBJECT, "IP:fd00::1,DNS:N1.example", None),
         (SUBJECT, "DNS:n1,IP:10.0.0.10", Some("10.0.0.10 is not")),
         (SUBJECT, "DNS:n1,IP:10.0.0.2", Some("10.0.0.2 is not")),
-        // Its own status says so, but it is the endpoint.
+        // The Node's status lists this address, but it is the endpoint.
         (SUBJECT, "IP:10.0.0.50", Some("10.0.0.50 is not")),
         (SUBJECT, "IP:192.0.2.1", Some("192.0.2.1 is not")),
         (
@@ -83,7 +83,7 @@ fn only_what_is_the_nodes() {
             "DNS:kubernetes.default",
             Some("kubernetes.default is not"),
         ),
-        (SUBJECT, "DNS:n1,URI:spiffe://x", Some("something else")),
+        (SUBJECT, "DNS:n1,URI:spiffe://x", Some("not a DNS name")),
         ("/O=system:nodes/CN=system:node:n2", NAMES, Some("subject")),
         (
             "/O=system:masters/CN=system:node:n1",
@@ -124,7 +124,7 @@ fn only_what_is_the_nodes() {
 }
 
 #[tokio::test]
-async fn approves_the_right_and_names_the_wrong() {
+async fn approves_valid_requests_and_warns_about_invalid_ones() {
     let api = FakeApi::start().await;
     markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
     let context = on_control_plane(&api);

@@ -1,4 +1,4 @@
-//! Retires the pod network's configuration and address leases, which a later cluster would otherwise use.
+//! Removes the pod network's configuration and address leases, which a later cluster would otherwise use.
 //!
 //! Add-ons write these files, so quorate has no list of them. A file that is older than the node's copy of the cluster CA cannot be an
 //! add-on's. Of the newer ones, those of well-known plugins are deleted. Any other is left in place, except the one that containerd was

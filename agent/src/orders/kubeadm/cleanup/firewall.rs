@@ -99,7 +99,9 @@ async fn remove_chains(context: &Context, tool: &str, prefixes: &[&str]) {
         .ok()
         .await;
     if let Err(problem) = done {
-        context.say(format!("packet filter rules of Kubernetes stay: {problem}"));
+        context.say(format!(
+            "cannot remove the iptables rules of Kubernetes: {problem}"
+        ));
     }
 }
 
@@ -138,7 +140,7 @@ fn route_removal(pod_subnets: &str, flannel: bool) -> Vec<Vec<&str>> {
     commands
 }
 
-/// What is not there cannot be deleted, and is not missed.
+/// Runs a deletion and ignores errors, because the object usually does not exist.
 async fn quietly(program: &str, arguments: &[&str]) {
     let _ = Tool::new(program)
         .args(arguments.iter().copied())
@@ -147,7 +149,7 @@ async fn quietly(program: &str, arguments: &[&str]) {
         .await;
 }
 
-/// Input for `iptables-restore --noflush` that removes the chains of Kubernetes and every jump into them, at once a table.
+/// Builds input for `iptables-restore --noflush` that removes the chains of Kubernetes and all jumps to them, atomically per table.
 fn removal(saved: &str, prefixes: &[&str]) -> String {
     let is_ours = |chain: &str| prefixes.iter().any(|prefix| chain.starts_with(prefix));
     let mut result = String::new();
@@ -169,7 +171,7 @@ fn removal(saved: &str, prefixes: &[&str]) -> String {
             }
         } else if line == "COMMIT" && !chains.is_empty() {
             result += &format!("*{table}\n");
-            // Naming a chain empties it; it can go once none of the others leads to it.
+            // Declaring a chain flushes it. It can be deleted once no other chain jumps to it.
             result.extend(chains.iter().map(|chain| format!(":{chain} - [0:0]\n")));
             result.extend(jumps.drain(..));
             result.extend(chains.drain(..).map(|chain| format!("-X {chain}\n")));

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deepest_mount_comes_first_and_the_directory_itself_never() {
+    fn lists_mounts_deepest_first_without_the_directory_itself() {
         let table = b"\
 21 1 0:20 / /k/pods rw - ext4 /dev/vdb rw
 22 1 0:21 / /k/pods/a rw - tmpfs tmpfs rw

@@ -19,21 +19,21 @@ use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
 pub async fn run(context: &Context, config: &Config) -> Result<(), Problem> {
-    if calls_itself(config.version()) {
+    if calls_local_api_server(config.version()) {
         return objects(context, config).await;
     }
-    point_admins(context, &local_url(context)?)?;
+    set_admin_server(context, &local_url(context)?)?;
     objects(context, config).await?;
     let endpoint = endpoint_url(context)?;
     correct_cluster_info(context, &endpoint).await?;
-    point_admins(context, &endpoint)
+    set_admin_server(context, &endpoint)
 }
 
-/// None of them depends on another but for the Node, which some wait for.
+/// These objects are independent of each other, except that some need the Node to exist.
 async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
     let token = Token::random();
     let text = config.for_cluster_objects(&token.full());
-    // The first of them also lets the administrator's certificate in, which the others and we then use.
+    // The first phase also authorizes the administrator's certificate, which the later phases and the agent use.
     phase(context, &["bootstrap-token", "--skip-token-print"], &text).await?;
     let node = async {
         wait::registered(context).await?;
@@ -76,8 +76,8 @@ fn addon_phase(documents: &Documents) -> Option<&'static str> {
     }
 }
 
-/// Whether this kubeadm's init calls the API server beside it; older ones call it through the endpoint.
-fn calls_itself(version: &str) -> bool {
+/// Whether `kubeadm init` of this version calls the local API server. Older versions call the endpoint.
+fn calls_local_api_server(version: &str) -> bool {
     let mut numbers = version
         .trim_start_matches('v')
         .split(['.', '-', '+'])
@@ -108,8 +108,8 @@ fn endpoint_url(context: &Context) -> Result<String, Problem> {
     }
 }
 
-/// Where the administrators' files lead; a run that was cut short is put right by the next.
-fn point_admins(context: &Context, url: &str) -> Result<(), Problem> {
+/// Sets the server in the admin kubeconfigs. The next run corrects an interrupted one.
+fn set_admin_server(context: &Context, url: &str) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
     for name in ["admin.conf", SUPER_ADMIN] {
         let file = layout.kubernetes(name);
@@ -121,7 +121,7 @@ fn point_admins(context: &Context, url: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// kubeadm copied the administrator's server into it.
+/// Points cluster-info to the endpoint. kubeadm copied the local address into it from admin.conf.
 async fn correct_cluster_info(context: &Context, url: &str) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
     let info = api.get(cluster_info::PATH).await?.unwrap_or_default();
@@ -130,7 +130,7 @@ async fn correct_cluster_info(context: &Context, url: &str) -> Result<(), Proble
     Ok(())
 }
 
-/// Signatures are over the text, and are made anew for a text without them.
+/// Also removes the signatures of the old kubeconfig, so that the controller manager signs the new one.
 fn cluster_info_patch(info: &Value, url: &str) -> Value {
     let empty = serde_json::Map::new();
     let data = info["data"].as_object().unwrap_or(&empty);
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn knows_which_kubeadm_calls_the_api_server_beside_it() {
+    fn knows_which_kubeadm_versions_call_the_local_api_server() {
         for (version, expected) in [
             ("v1.31.13", false),
             ("v1.32.12", false),
@@ -166,12 +166,12 @@ mod tests {
             ("v2.0.0", true),
             ("", false),
         ] {
-            assert_eq!(calls_itself(version), expected, "{version}");
+            assert_eq!(calls_local_api_server(version), expected, "{version}");
         }
     }
 
     #[test]
-    fn a_corrected_cluster_info_is_signed_anew() {
+    fn correcting_cluster_info_removes_its_signatures() {
         let info = json!({"data": {
             "kubeconfig": "clusters:\n- cluster:\n    server: https://10.0.0.1:6443\n",
             "jws-kubeconfig-abcdef": "signature",

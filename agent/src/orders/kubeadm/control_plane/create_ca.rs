@@ -13,7 +13,7 @@ pub async fn run(context: &Context, action: &CreateAuthority) -> Done {
     ownership::claim(context)?;
     let present = pki::shared(&layout)?;
     let done = markers::load(&context.paths)?.authority == action.digest;
-    // A running control plane keeps its certificates: changing them is an order of its own.
+    // A running control plane keeps its certificates. A separate order changes them.
     if present.is_none() || !(done || layout.etcd_manifest().exists()) {
         let config = Config::build(context.cluster()?, context.node()?)?;
         tokio::try_join!(

@@ -17,7 +17,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-/// The kubelet gives a static pod 30 s to end; a little more to notice that its manifest is gone.
+/// The kubelet gives a static pod 30 s to stop, and needs some time to notice that the manifest is gone.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,14 +28,18 @@ struct Record {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Data {
-    /// None, or that of the member that is to start.
-    Right,
-    /// Of another try under another id, or of nobody knows whom.
+    /// There is no data, or it belongs to the member that is about to start.
+    Usable,
+    /// The data belongs to an earlier attempt with another ID, or to an unknown member.
     Stale,
 }
 
-/// Makes sure that the etcd folder is either empty or the given member's. Everything else in it is removed.
-pub async fn settle(context: &Context, config: &Config, member_id: u64) -> Result<(), Problem> {
+/// Ensures that the etcd data directory is empty or belongs to the given member. Any other member's data is removed.
+pub async fn prepare_data(
+    context: &Context,
+    config: &Config,
+    member_id: u64,
+) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
     let wanted = Record {
         cluster: context.cluster()?.id.clone(),
@@ -44,8 +48,8 @@ pub async fn settle(context: &Context, config: &Config, member_id: u64) -> Resul
     let folder = context.paths.at(config.etcd_data()).join("member");
     let recorded = read(&layout.member_record())?;
     let running = running_member(config).await;
-    if judge(folder.exists(), recorded.as_ref(), running, &wanted) == Data::Stale {
-        context.say("removing the etcd data of an earlier try");
+    if classify(folder.exists(), recorded.as_ref(), running, &wanted) == Data::Stale {
+        context.say("removing the etcd data of an earlier join attempt");
         files::remove(&layout.etcd_manifest())?;
         stopped(context, config).await?;
         files::remove_tree(&folder)?;
@@ -56,53 +60,53 @@ pub async fn settle(context: &Context, config: &Config, member_id: u64) -> Resul
     Ok(())
 }
 
-fn judge(data: bool, recorded: Option<&Record>, running: Option<u64>, wanted: &Record) -> Data {
+fn classify(data: bool, recorded: Option<&Record>, running: Option<u64>, wanted: &Record) -> Data {
     match (recorded, running) {
-        (_, Some(id)) if id == wanted.member_id => Data::Right,
+        (_, Some(id)) if id == wanted.member_id => Data::Usable,
         (_, Some(_)) => Data::Stale,
-        (Some(record), None) if record == wanted => Data::Right,
-        (_, None) if !data => Data::Right,
+        (Some(record), None) if record == wanted => Data::Usable,
+        (_, None) if !data => Data::Usable,
         (_, None) => Data::Stale,
     }
 }
 
 fn read(file: &Path) -> Result<Option<Record>, Problem> {
-    // An unreadable record is no record: the data is then judged to be nobody's.
+    // An unreadable record counts as missing, so the data's owner is unknown.
     Ok(files::read_optional(file)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
-/// Until the etcd of this node serves.
+/// Waits until this node's etcd is healthy.
 pub async fn healthy(context: &Context, config: &Config) -> Result<(), Problem> {
-    until_started(context, "the etcd of this node", &[ETCD], async || {
+    until_started(context, "etcd on this node", &[ETCD], async || {
         health(config).await
     })
     .await
 }
 
-/// Until the etcd of this node neither answers nor holds its data.
+/// Waits until this node's etcd has stopped responding and has unlocked its database.
 pub async fn stopped(context: &Context, config: &Config) -> Result<(), Problem> {
     let database = context.paths.at(config.etcd_data()).join("member/snap/db");
     until(
         context,
-        "the etcd of this node to end",
+        "etcd on this node to stop",
         STOP_LIMIT,
         async || match plain_get(config.loopback(), METRICS_PORT, "/health", ANSWER).await {
             Err(_) => released(&database),
-            Ok(_) => Err(Problem::new("etcd-running", "etcd still answers")
+            Ok(_) => Err(Problem::new("etcd-running", "etcd is still responding")
                 .at(format!("port {METRICS_PORT}"))),
         },
     )
     .await
 }
 
-/// etcd locks its database for as long as it lives, which is longer than it answers.
+/// etcd holds a lock on its database until it exits, which is after it stops responding.
 fn released(database: &Path) -> Result<(), Problem> {
     let Ok(file) = File::open(database) else {
         return Ok(());
     };
     match Flock::lock(file, FlockArg::LockSharedNonblock) {
         Ok(_) => Ok(()),
-        Err(_) => Err(Problem::new("etcd-running", "etcd still holds its data")
+        Err(_) => Err(Problem::new("etcd-running", "etcd still locks its data")
             .at(database.display().to_string())),
     }
 }
@@ -112,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keeps_only_the_data_of_the_member_that_is_to_start() {
+    fn keeps_only_the_data_of_the_starting_member() {
         let record = |member_id| Record {
             cluster: "c".to_owned(),
             member_id,
@@ -123,25 +127,25 @@ mod tests {
         };
         let wanted = record(1);
         for (data, recorded, running, expected) in [
-            (false, None, None, Data::Right),
+            (false, None, None, Data::Usable),
             (true, None, None, Data::Stale),
-            (true, Some(record(1)), None, Data::Right),
-            (false, Some(record(1)), None, Data::Right),
+            (true, Some(record(1)), None, Data::Usable),
+            (false, Some(record(1)), None, Data::Usable),
             (true, Some(record(2)), None, Data::Stale),
-            (false, Some(record(2)), None, Data::Right),
+            (false, Some(record(2)), None, Data::Usable),
             (true, Some(other_cluster), None, Data::Stale),
-            (true, None, Some(1), Data::Right),
-            (true, Some(record(2)), Some(1), Data::Right),
+            (true, None, Some(1), Data::Usable),
+            (true, Some(record(2)), Some(1), Data::Usable),
             (true, Some(record(1)), Some(2), Data::Stale),
             (true, None, Some(2), Data::Stale),
         ] {
-            let judged = judge(data, recorded.as_ref(), running, &wanted);
+            let judged = classify(data, recorded.as_ref(), running, &wanted);
             assert_eq!(judged, expected, "{data} {recorded:?} {running:?}");
         }
     }
 
     #[test]
-    fn data_is_free_once_nobody_holds_it() {
+    fn the_database_is_released_once_it_is_unlocked() {
         let root = tempfile::tempdir().unwrap();
         let database = root.path().join("db");
         assert_eq!(released(&database), Ok(()));

@@ -17,26 +17,27 @@ use crate::state::markers;
 use quorate_proto::v1::{FinishMember, Problem};
 use std::time::Duration;
 
-/// Others write to a fresh Node too, and an API server that has just started turns calls away now and then.
+/// Other clients also write to a new Node, and an API server that has just started rejects some requests.
 const MARK_LIMIT: Duration = Duration::from_secs(60);
 
 pub async fn run(context: &Context, action: &FinishMember) -> Done {
     ownership::require(context)?;
     let config = Config::build(context.cluster()?, context.node()?)?;
     let marks = markers::load(&context.paths)?;
-    // A founder that has joined again was prepared like any other.
-    let founds = !marks.init.is_empty() && marks.prepared.is_empty() && marks.finished.is_empty();
+    // A bootstrap node that has rejoined was prepared like any other joining node.
+    let bootstraps =
+        !marks.init.is_empty() && marks.prepared.is_empty() && marks.finished.is_empty();
     if marks.finished.is_empty() {
-        let role = if founds {
+        let role = if bootstraps {
             Role::Bootstrap
         } else {
             Role::Joining
         };
         reconfigure::run(context, &config, role).await?;
     }
-    match founds {
-        true => first(context, &config).await?,
-        false => further(context, &config).await?,
+    match bootstraps {
+        true => bootstrap_cluster(context, &config).await?,
+        false => join_cluster(context, &config).await?,
     }
     controllers::started(context).await?;
     wait::kubelet(context).await?;
@@ -48,48 +49,48 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     Ok(Outcome::done())
 }
 
-/// Nothing in the cluster runs before its controllers do. Any earlier they would be refused their lease, and ask again seconds later.
-pub async fn first(context: &Context, config: &Config) -> Result<(), Problem> {
+/// Starts the controllers as soon as the API server responds. Any earlier, they would fail to get their lease and retry seconds later.
+pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
     wait::answers(context).await?;
     kubelet::freshen(context).await?;
     start_controllers(context, config).await?;
     wait::api(context).await?;
     context.say("the first API server is ready");
     bootstrap::run(context, config).await?;
-    mark_member(context, config).await
+    mark_control_plane(context, config).await
 }
 
-async fn further(context: &Context, config: &Config) -> Result<(), Problem> {
+async fn join_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
     phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
-    // An API server answers for some seconds before it is ready: a kubelet that starts anew meanwhile costs nothing.
+    // The API server responds some seconds before it is ready, so restarting the kubelet now costs no time.
     wait::answers(context).await?;
     kubelet::freshen(context).await?;
     wait::api(context).await?;
-    context.say("the API server of this node is ready");
+    context.say("the API server on this node is ready");
     wait::registered(context).await?;
-    mark_member(context, config).await?;
+    mark_control_plane(context, config).await?;
     start_controllers(context, config).await
 }
 
-/// Labels, taints and annotation of a control plane, as kubeadm sets them.
-async fn mark_member(context: &Context, config: &Config) -> Result<(), Problem> {
+/// Sets the labels, taints and annotation of a control plane, as kubeadm does.
+async fn mark_control_plane(context: &Context, config: &Config) -> Result<(), Problem> {
     let path = nodes::node_path(&context.node()?.name);
     let worker = context.node()?.worker;
     let mut api = Api::new(&context.paths)?;
-    wait::until(context, "the Node to be marked", MARK_LIMIT, async || {
+    wait::until(context, "the Node's role label", MARK_LIMIT, async || {
         let node = api.get(&path).await?.unwrap_or_default();
         let Some(patch) = control_plane_role::patch(&node, &config.member_taints(), worker) else {
             return Ok(());
         };
         match api.merge(&path, &patch).await? {
             Some(_) => Ok(()),
-            None => Err(Problem::new("api-refused", "the Node was changed meanwhile").at(&path)),
+            None => Err(Problem::new("api-refused", "the Node update conflicted").at(&path)),
         }
     })
     .await
 }
 
-/// The pods that can do nothing without an API server, and would only take processor time from etcd's and its start.
+/// Starts the controller manager and the scheduler. Before the API server runs, they would only take CPU time from it and from etcd.
 async fn start_controllers(context: &Context, config: &Config) -> Result<(), Problem> {
     let text = config.for_init();
     tokio::try_join!(

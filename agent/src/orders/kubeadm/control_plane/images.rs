@@ -20,7 +20,7 @@ const PULL: [&str; 3] = ["config", "images", "pull"];
 pub async fn complete(context: &Context, config: &Config) -> Result<(), Problem> {
     let listed = command::ask(context, &LIST, &config.for_init()).await?;
     let mut wanted = wanted(&listed);
-    // The exact tag, since containerd runs no other.
+    // Require the exact tag, because containerd uses no other.
     wanted.extend(
         host_config::current(&context.paths)
             .sandbox_image()
@@ -30,7 +30,7 @@ pub async fn complete(context: &Context, config: &Config) -> Result<(), Problem>
     unless_ignored(found, &context.cluster()?.ignore_preflight_errors)
 }
 
-/// Pulls what is not here.
+/// Pulls the missing images.
 pub async fn pull(context: &Context, config: &Config) -> Result<(), Problem> {
     let text = config.for_init();
     let listed = command::ask(context, &LIST, &text).await?;
@@ -40,7 +40,7 @@ pub async fn pull(context: &Context, config: &Config) -> Result<(), Problem> {
     context.say("pulling the control plane's images");
     match command::kubeadm(context, &PULL, &text).await {
         Ok(()) => Ok(()),
-        // The kubelet may have a way to its registry that kubeadm has not.
+        // The kubelet may have registry access that kubeadm lacks.
         Err(problem) => unless_ignored(
             findings::fatal(images::NAME, problem),
             &context.cluster()?.ignore_preflight_errors,
@@ -62,13 +62,13 @@ fn unless_ignored(found: Finding, ignored: &[String]) -> Result<(), Problem> {
     }
 }
 
-/// Whether containerd lists the image under this very name: it has a registry, and no digest.
+/// Whether containerd lists the image under exactly this name, which requires a registry and no digest.
 fn is_comparable(image: &str) -> bool {
     let registry = image.split_once('/').map(|it| it.0);
     registry.is_some_and(|it| it.contains(['.', ':'])) && !image.contains('@')
 }
 
-/// Which pause image runs is containerd's own setting.
+/// Skips the pause image, because containerd's configuration selects it.
 fn wanted(listed: &str) -> Vec<String> {
     let images = listed.lines().map(str::trim);
     images
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_as_kubeadm_lists_them() {
+    fn parses_kubeadms_image_list() {
         let listed = "registry.k8s.io/kube-proxy:v1.33.13\nregistry.k8s.io/pause:3.10\nregistry.k8s.io/etcd:3.5.24-0\n\n";
         let expected = [
             "registry.k8s.io/kube-proxy:v1.33.13",
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joiner_pulls_if_it_lacks_any() {
+    fn a_joining_node_pulls_if_any_image_is_missing() {
         let listed =
             "registry.k8s.io/kube-proxy:v1\nregistry.k8s.io/pause:3\nregistry.k8s.io/etcd:3\n";
         for (there, lacks) in [
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registry_that_only_the_kubelet_gets_into_is_the_users_word() {
+    fn a_failed_pull_can_be_ignored() {
         let refused = || findings::fatal(images::NAME, Problem::new("kubeadm-failed", "401"));
         let ignored = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();

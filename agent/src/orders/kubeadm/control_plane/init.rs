@@ -15,7 +15,7 @@ use quorate_proto::v1::{Init, Problem};
 pub async fn run(context: &Context, action: &Init) -> Done {
     ownership::require(context)?;
     let layout = Layout::of(&context.paths);
-    // A cluster is formed once: other settings of a running one are not this order's business.
+    // A cluster is bootstrapped only once. This order does not reconfigure a running one.
     if !markers::load(&context.paths)?.init.is_empty() && layout.etcd_manifest().exists() {
         return Ok(Outcome::done());
     }
@@ -27,13 +27,13 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     reconfigure::record(context, &config)?;
     etcd_member::healthy(context, &config).await?;
     if !action.until_etcd {
-        finish::first(context, &config).await?;
+        finish::bootstrap_cluster(context, &config).await?;
     }
     markers::update(&context.paths, |marks| marks.init = action.digest.clone())?;
     Ok(Outcome::done())
 }
 
-/// Everything that the kubelet needs, then the kubelet, once.
+/// Writes the kubeconfigs and static pods, and starts the kubelet once.
 async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
     let text = config.for_init();
     files::make_folder(&Layout::of(&context.paths).manifests(), 0o700)?;

@@ -14,11 +14,11 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
     let layout = Layout::of(&context.paths);
     ownership::claim(context)?;
     let done = markers::load(&context.paths)?.prepared == action.digest;
-    // A member that has been started is past this step, and its certificates are in use.
+    // A member that has already started is past this step, and its certificates are in use.
     if !done && !layout.etcd_manifest().exists() {
         let config = Config::build(context.cluster()?, context.node()?)?;
         let shared = pki::received(&context.material()?.files)?;
-        // Those of another try may be signed by other authorities.
+        // Kubeconfigs from an earlier attempt may be signed by other CAs.
         for name in crate::kubeadm::layout::KUBECONFIGS
             .iter()
             .chain([&SUPER_ADMIN])

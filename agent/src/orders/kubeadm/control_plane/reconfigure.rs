@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn etcd_is_never_started_on_an_empty_folder() {
+    async fn etcd_is_never_started_on_an_empty_directory() {
         let moved = config("etcd: {local: {dataDir: /srv/etcd}}");
         let (_root, context) = node();
         commands(&context, &moved, Role::Bootstrap).await;

@@ -22,14 +22,14 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// One answer of a member on this machine.
+/// Timeout of one call to the local member.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Stage {
-    /// The data is what is to be gone on with; each start with force makes a cluster of one of it.
+    /// The data to recover from is in place. Each forced start makes a single-member cluster from it.
     Placed,
-    /// It was seen to be the only member: never forced again.
+    /// etcd was verified to be the only member, and is never forced again.
     Alone,
     Done,
 }
@@ -44,7 +44,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     ownership::require(context)?;
     let recovery = checked(&order.recovery)?;
     let paths = &context.paths;
-    // The cluster file may name another folder by now, for those who join.
+    // The cluster file may by now specify another directory for nodes that join later.
     let data = etcd_manifest::data(&manifest(paths)?)?;
     let config = Config::build(context.cluster()?, context.node()?)?.with_etcd_data(&data);
     if stage(paths, recovery)?.is_none() {
@@ -67,9 +67,9 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     if stage(paths, recovery)? == Some(Stage::Alone) {
         unforce(context, &config).await?;
         serves(context, &config).await?;
-        stop::put_back(paths)?;
+        stop::restore_manifests(paths)?;
         context.say("starting the API server");
-        // A voter whose join was cut short has none yet.
+        // A voter whose join was interrupted has no API server manifest yet.
         if !Layout::of(paths)
             .manifests()
             .join("kube-apiserver.yaml")
@@ -89,12 +89,12 @@ async fn serves(context: &Context, config: &Config) -> Result<(), Problem> {
     let client = EtcdClient::new(&access, CALL_WITHIN);
     let has_leader = async || client.alarms().await.map_err(|failure| failure.problem());
     let pods = [crash_loop::ETCD];
-    wait::until_started(context, "the etcd of this node", &pods, has_leader).await?;
+    wait::until_started(context, "an etcd leader", &pods, has_leader).await?;
     alarms::clear(context, &access).await?;
     etcd_member::healthy(context, config).await
 }
 
-/// Everything up to the data, of which each part may be done again.
+/// Stops the control plane, backs up the data and restores the snapshot, if any. Every step is safe to repeat.
 async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Result<(), Problem> {
     let paths = &context.paths;
     let restoring = match order.snapshot.is_empty() {
@@ -114,7 +114,7 @@ async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Res
         paths.at(config.etcd_data()),
         aside(paths, config, &order.recovery),
     );
-    context.say(format!("keeping the data of before in {}", aside.display()));
+    context.say(format!("keeping the old data in {}", aside.display()));
     match restoring {
         None => restore::keep_copy(&data, &aside),
         Some((info, tool)) => {
@@ -137,7 +137,7 @@ async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Res
     }
 }
 
-/// Inside of the data folder, which often is a disk of its own; etcd takes no notice of it.
+/// The backup goes inside the data directory, which is often a separate disk. etcd ignores it.
 fn aside(paths: &Paths, config: &Config, recovery: &str) -> PathBuf {
     paths
         .at(config.etcd_data())
@@ -150,11 +150,11 @@ pub fn is_copy(name: &str) -> bool {
     id.is_some_and(|id| ulid::Ulid::from_string(id).is_ok())
 }
 
-/// Of etcd, where it waits, or in its place.
+/// Reads etcd's manifest, preferring a copy that was set aside.
 pub fn manifest(paths: &Paths) -> Result<String, Problem> {
     let layout = Layout::of(paths);
-    let waiting = stop::waiting(paths, etcd_manifest::MANIFEST);
-    match files::read_optional(&waiting)? {
+    let aside_path = stop::waiting(paths, etcd_manifest::MANIFEST);
+    match files::read_optional(&aside_path)? {
         Some(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         None => files::read_text(&layout.etcd_manifest()),
     }
@@ -167,7 +167,7 @@ fn write_manifest(paths: &Paths, start: Start) -> Result<(), Problem> {
     files::remove(&stop::waiting(paths, etcd_manifest::MANIFEST))
 }
 
-/// Until it runs without force: the pod ends before its manifest comes back, so that what answers afterwards is the new one.
+/// Restarts etcd without `--force-new-cluster`. The old pod stops before the manifest returns, so only the new pod can answer afterwards.
 async fn unforce(context: &Context, config: &Config) -> Result<(), Problem> {
     let paths = &context.paths;
     let file = Layout::of(paths).etcd_manifest();
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_recovery_has_a_record_of_its_own() {
+    fn progress_is_recorded_per_recovery() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         assert_eq!(stage(&paths, "a").unwrap(), None);
@@ -217,27 +217,27 @@ mod tests {
         assert_eq!(stage(&paths, "a").unwrap(), None);
     }
 
-    /// A kill between the two effects, and a second delivery.
+    /// Also covers a kill between the two effects, followed by a second delivery.
     #[test]
-    fn the_manifest_comes_back_from_where_it_waits() {
+    fn the_manifest_is_restored_from_its_set_aside_copy() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        let (file, waiting) = (
+        let (file, aside_path) = (
             Layout::of(&paths).etcd_manifest(),
             stop::waiting(&paths, etcd_manifest::MANIFEST),
         );
         files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
         for start in [Start::Forced, Start::Forced, Start::Settled] {
             stop::set_aside(&paths, etcd_manifest::MANIFEST).unwrap();
-            assert!(!file.exists() && waiting.exists());
+            assert!(!file.exists() && aside_path.exists());
             write_manifest(&paths, start).unwrap();
             let text = files::read_text(&file).unwrap();
             assert_eq!(etcd_manifest::is_forced(&text), start == Start::Forced);
-            assert!(!waiting.exists());
-            // Written, and not removed where it waited.
-            files::write_atomic(&waiting, text.as_bytes(), 0o600).unwrap();
+            assert!(!aside_path.exists());
+            // The manifest was written, but the copy was not yet removed.
+            files::write_atomic(&aside_path, text.as_bytes(), 0o600).unwrap();
             write_manifest(&paths, start).unwrap();
-            assert!(!waiting.exists());
+            assert!(!aside_path.exists());
         }
     }
 }

@@ -13,9 +13,9 @@ use crate::state::markers;
 use quorate_proto::v1::{Problem, StartMember};
 use std::time::Duration;
 
-/// An etcd whose image is there follows its leader within a second.
+/// If its image is present, etcd follows the leader within a second.
 const FOLLOWS_SOON: Duration = Duration::from_secs(3);
-/// Long enough to see a crash loop or a failing mount, and within the order's time.
+/// Long enough to detect a crash loop or a failing mount, and shorter than the order's timeout.
 const STARTS_WITHIN: Duration = Duration::from_secs(40);
 
 pub async fn run(context: &Context, action: &StartMember) -> Done {
@@ -29,30 +29,30 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     {
         return Err(Problem::new(
             "member-list",
-            format!("the member list does not name {name}"),
+            format!("the etcd member list does not include {name}"),
         )
-        .because("the member was removed meanwhile, or was never added"));
+        .because("the member has been removed, or was never added"));
     }
     markers::begins_anew(&context.paths)?;
-    etcd_member::settle(context, &config, action.member_id).await?;
-    // It may have been prepared with settings that the cluster file has corrected since.
+    etcd_member::prepare_data(context, &config, action.member_id).await?;
+    // The kubelet may have been prepared with settings that have since been corrected in the cluster file.
     if crash_loop::kubelet_down(context).await.is_some() {
         kubelet::start(context, &config).await?;
     }
     let of_etcd =
         etcd_data_guard::keep(context, &config)?.for_existing_etcd(&action.initial_cluster);
     phase(context, &["etcd", "local"], &of_etcd).await?;
-    // Others count on this member from its promotion on.
+    // Flush to disk, because the quorum depends on this member once it is promoted.
     files::flush(&Layout::of(&context.paths).manifests())?;
-    // Etcd takes nobody else before this one has been connected for five seconds: the report that comes with this result is to show that
-    // it is. One that takes longer is waited for by whoever promotes it.
+    // etcd accepts no further member until this one has been connected for five seconds, so the report sent with this result should show it
+    // as connected. If it takes longer, the promotion waits for it.
     let _ = wait::until(
         context,
         "etcd",
         FOLLOWS_SOON,
         async || match metrics::follows().await {
             true => Ok(()),
-            false => Err(Problem::new("not-ready", "it follows no leader")),
+            false => Err(Problem::new("not-ready", "etcd has no leader")),
         },
     )
     .await;
@@ -66,7 +66,7 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         }
         context.say(format!("etcd has not started yet: {}", problem.cause));
     }
-    // Its own key, which it has made by now: with an empty one it would not start, nor would this voter.
+    // Flush the key that the kubelet has created by now. With an empty key file, neither the kubelet nor this voter would start.
     kubelet::flush(&Layout::of(&context.paths))?;
     Ok(Outcome::done())
 }

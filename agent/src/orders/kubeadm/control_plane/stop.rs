@@ -20,50 +20,50 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const MANIFEST: &str = "kube-apiserver.yaml";
-/// What calls etcd, or remembers what it has read there.
+/// The components that call etcd or cache its data.
 const CLIENTS: [&str; 3] = [
     MANIFEST,
     "kube-controller-manager.yaml",
     "kube-scheduler.yaml",
 ];
 /// The kubelet notices within 20 s and gives the pod 30 s.
-const ENDS_WITHIN: Duration = Duration::from_secs(75);
-/// A process that still listens answers at once.
+const STOPS_WITHIN: Duration = Duration::from_secs(75);
+/// A process that is still listening accepts a connection at once.
 const ANSWER: Duration = Duration::from_secs(2);
-/// As Linux names its process.
+/// The API server's process name in /proc.
 const PROCESS: &str = "kube-apiserver";
-/// It closes its port first and then answers what is under way. With watches open its process stays until the kubelet kills it after
-/// 30 s, when everybody else has long gone.
-const LAST_ANSWERS: Duration = Duration::from_secs(10);
+/// The API server closes its port and then finishes the requests in flight. With open watches, it runs until the kubelet kills it after 30
+/// s, long after all other clients have left.
+const DRAIN_WITHIN: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
     if order.for_good {
-        context.say(format!("ending this control plane: {}", order.reason));
+        context.say(format!("stopping this control plane: {}", order.reason));
         let config = Config::build(context.cluster()?, context.node()?)?;
         all(context, &config).await?;
         return Ok(Outcome::done());
     }
-    context.say(format!("ending this node's API server: {}", order.reason));
+    context.say(format!("stopping kube-apiserver: {}", order.reason));
     set_aside(&context.paths, MANIFEST)?;
-    ended(context).await?;
-    answered(context).await;
+    api_server_stopped(context).await?;
+    requests_finished(context).await;
     Ok(Outcome::done())
 }
 
-/// Until nothing of the control plane runs here, and etcd has let its data go.
+/// Stops all control plane components and waits until etcd has unlocked its database.
 pub async fn all(context: &Context, config: &Config) -> Result<(), Problem> {
     for manifest in CLIENTS {
         set_aside(&context.paths, manifest)?;
     }
-    ended(context).await?;
+    api_server_stopped(context).await?;
     set_aside(&context.paths, etcd_manifest::MANIFEST)?;
-    without_kubelet(context, Stage::Etcd).await;
+    stop_if_kubelet_down(context, Stage::Etcd).await;
     etcd_member::stopped(context, config).await
 }
 
-/// All but etcd, which comes back first and otherwise than it was.
-pub fn put_back(paths: &Paths) -> Result<(), Problem> {
+/// Restores all manifests except etcd's, which is restored earlier with different flags.
+pub fn restore_manifests(paths: &Paths) -> Result<(), Problem> {
     for manifest in CLIENTS {
         let from = waiting(paths, manifest);
         if from.exists() {
@@ -73,46 +73,48 @@ pub fn put_back(paths: &Paths) -> Result<(), Problem> {
     Ok(())
 }
 
-/// A broken kubelet is a common reason for a node to go, and then nobody else ends the pod whose manifest is gone.
-async fn without_kubelet(context: &Context, stage: Stage) {
+/// Stops the containers directly if the kubelet is down. That is a common reason for a removal, and nothing else would stop them.
+async fn stop_if_kubelet_down(context: &Context, stage: Stage) {
     if kubelet_health(ANSWER).await.is_err()
         && let Err(problem) = containers::end(context, stage).await
     {
-        // Perhaps nothing runs at all, which is looked at next.
-        context.say(format!("the kubelet does not answer, and {problem}"));
+        // The containers may already have stopped, which the caller checks next.
+        context.say(format!("the kubelet is not responding, and {problem}"));
     }
 }
 
-async fn ended(context: &Context) -> Result<(), Problem> {
-    without_kubelet(context, Stage::ApiServer).await;
+async fn api_server_stopped(context: &Context) -> Result<(), Problem> {
+    stop_if_kubelet_down(context, Stage::ApiServer).await;
     let target = api::target(&context.paths)?;
-    let what = "this node's API server to end";
+    let what = "the API server on this node to stop";
     until(
         context,
         what,
-        ENDS_WITHIN,
+        STOPS_WITHIN,
         async || match Connection::open(&target, ANSWER).await {
             Err(_) => Ok(()),
-            Ok(_) => Err(Problem::new("api-still-serves", "it still answers").at(target.url())),
+            Ok(_) => Err(
+                Problem::new("api-still-serves", "it still accepts connections").at(target.url()),
+            ),
         },
     )
     .await
 }
 
-/// Until its last clients have their answers: the rest of the cluster goes on, and its etcd is removed next.
-async fn answered(context: &Context) {
+/// Waits for the API server to finish its requests in flight, because this node's etcd member is removed next.
+async fn requests_finished(context: &Context) {
     let gone = until(
         context,
-        "its process to end",
-        LAST_ANSWERS,
+        "the kube-apiserver process to exit",
+        DRAIN_WITHIN,
         async || match is_running(&context.paths) {
-            true => Err(Problem::new("api-still-serves", "its process still runs")),
+            true => Err(Problem::new("api-still-serves", "it is still running")),
             false => Ok(()),
         },
     );
     if gone.await.is_err() {
         context.say(
-            "its process still runs, for watches that are open; going on without waiting for it",
+            "kube-apiserver is still running because of open watches; continuing without waiting for it",
         );
     }
 }
@@ -125,12 +127,12 @@ fn is_running(paths: &Paths) -> bool {
     names.any(|name| name.trim_end() == PROCESS)
 }
 
-/// Where a manifest waits.
+/// The path of a manifest that was set aside.
 pub fn waiting(paths: &Paths, manifest: &str) -> PathBuf {
     Layout::of(paths).kubernetes("tmp").join(manifest)
 }
 
-/// One rename, so that a kill leaves the manifest in one place or the other.
+/// Moves a manifest aside with a single rename, so that a kill cannot lose it.
 pub fn set_aside(paths: &Paths, manifest: &str) -> Result<(), Problem> {
     let layout = Layout::of(paths);
     let from = layout.manifests().join(manifest);
@@ -146,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_api_server_runs_as_long_as_its_process() {
+    fn detects_the_api_server_process() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         assert!(!is_running(&paths));
@@ -173,7 +175,7 @@ mod tests {
         for file in [&manifest, &other] {
             files::write_atomic(file, b"kind: Pod", 0o600).unwrap();
         }
-        // Twice: a second delivery, or one after a kill.
+        // The second run simulates a repeated delivery, or a retry after a kill.
         for _ in 0..2 {
             set_aside(&paths, MANIFEST).unwrap();
             assert!(!manifest.exists() && other.exists());
@@ -181,7 +183,7 @@ mod tests {
             assert_eq!(kept, b"kind: Pod");
         }
         for _ in 0..2 {
-            put_back(&paths).unwrap();
+            restore_manifests(&paths).unwrap();
             assert_eq!(files::read(&manifest).unwrap(), b"kind: Pod");
             assert!(!waiting(&paths, MANIFEST).exists() && other.exists());
         }

@@ -1,4 +1,4 @@
-//! Brings the cluster's objects to an endpoint and its names. kubeadm-config goes first: kubeadm's upgrade makes the others from it.
+//! Updates the endpoint and SANs in the cluster's ConfigMaps. kubeadm-config goes first: `kubeadm upgrade` derives the others from it.
 
 use super::{place, url};
 use crate::context::{Context, Done, Outcome};
@@ -13,9 +13,9 @@ use quorate_proto::v1::{Problem, SetClusterEndpoint};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Others write to these objects rarely: each collision costs one more try.
+/// Other clients rarely write to these objects. Each conflict costs one attempt.
 const ATTEMPTS: usize = 10;
-/// The controller manager signs at each change of the object or of a token; a new leader comes within 15 s.
+/// The controller manager signs whenever the object or a token changes. A new leader takes over within 15 s.
 const SIGNED_WITHIN: Duration = Duration::from_secs(60);
 
 pub async fn run(context: &Context, order: &SetClusterEndpoint) -> Done {
@@ -28,17 +28,18 @@ pub async fn run(context: &Context, order: &SetClusterEndpoint) -> Done {
     })
     .await?;
     if !found {
-        return Err(
-            Problem::new("cluster-object", "the cluster has no kubeadm-config")
-                .at(kubeadm_config::PATH)
-                .because("it was deleted by hand: kubeadm can neither join nor upgrade without it")
-                .next("upload it again with `kubeadm init phase upload-config kubeadm`"),
-        );
+        return Err(Problem::new(
+            "cluster-object",
+            "the kubeadm-config ConfigMap does not exist",
+        )
+        .at(kubeadm_config::PATH)
+        .because("it was deleted manually; kubeadm needs it to join and upgrade nodes")
+        .next("upload it again with `kubeadm init phase upload-config kubeadm`"));
     }
     if let Some(endpoint) = &endpoint {
         let server = url(endpoint);
         let info = |object: &Value| cluster_info::change(object, &server);
-        // Some take it away on purpose, as it is readable by everybody; then nobody joins by token.
+        // Some administrators delete cluster-info because it is public. Nodes then cannot join with a token.
         if update(&mut api, cluster_info::PATH, info).await? {
             signed(context, &mut api).await?;
         }
@@ -48,7 +49,7 @@ pub async fn run(context: &Context, order: &SetClusterEndpoint) -> Done {
     Ok(Outcome::done())
 }
 
-/// Changes the object to what is wanted, whoever changes it meanwhile. Returns whether it exists.
+/// Patches an object and retries on conflicts. Returns whether the object exists.
 async fn update(
     api: &mut Api,
     path: &str,
@@ -67,12 +68,12 @@ async fn update(
     }
     Err(Problem::new(
         "api-refused",
-        "the object was changed by others at each try",
+        "every attempt to update the object conflicted with another write",
     )
     .at(path))
 }
 
-/// Until every token that signs has its signature on the new text: a join in between would wait, and then fail.
+/// Waits until cluster-info is signed for every signing token. Until then, a join would hang and fail.
 async fn signed(context: &Context, api: &mut Api) -> Result<(), Problem> {
     until(
         context,
@@ -89,7 +90,7 @@ async fn signed(context: &Context, api: &mut Api) -> Result<(), Problem> {
                 false => Err(Problem::new(
                     "cluster-info-unsigned",
                     format!(
-                        "{} bootstrap tokens have no signature: no kube-controller-manager leads",
+                        "{} bootstrap tokens have no signature; kube-controller-manager may have no leader",
                         wanted.len()
                     ),
                 )

@@ -5,14 +5,14 @@ use crate::kube::endpoint::{Place, kind};
 use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
 use quorate_proto::v1::CarrierKind;
 
-/// The new text of a kubeconfig of kubeadm's; `None`: it stays as it is. `own`: where this node's API server listens, if it has one.
+/// Returns the new text of a kubeadm kubeconfig, or `None` if it is unchanged. `own` is the address of this node's API server, if any.
 pub fn of_kubeadm(
     name: &str,
     text: &str,
     endpoint: &Place,
     own: Option<&Place>,
 ) -> Result<Option<String>, String> {
-    let server = split_url(&current_server(text)?).ok_or("its server is no https://host:port")?;
+    let server = split_url(&current_server(text)?).ok_or("its server is not https://HOST:PORT")?;
     match kind(name, &server, own) {
         CarrierKind::Follows => with_endpoint(text, &url(endpoint)),
         CarrierKind::Local
@@ -22,7 +22,7 @@ pub fn of_kubeadm(
     }
 }
 
-/// A user's file may lead anywhere: only one that leads to the earlier endpoint moves.
+/// A user's kubeconfig may point anywhere, so it is updated only if it points to the previous endpoint.
 pub fn of_user(text: &str, endpoint: &Place, from: Option<&Place>) -> Option<String> {
     let server = split_url(&current_server(text).ok()?)?;
     match from.is_some_and(|from| *from == server) {
@@ -37,7 +37,7 @@ mod tests {
     use crate::kube::testing::kubeconfig_for;
 
     #[test]
-    fn what_moves_and_what_stays() {
+    fn only_kubeconfigs_that_follow_the_endpoint_are_updated() {
         let place = |host: &str| (host.to_owned(), 6443);
         let (lb, own, first) = (place("lb"), place("10.0.0.1"), "https://10.0.0.1:6443");
         let old = "https://old:6443";
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn users_files_move_with_the_endpoint_only() {
+    fn a_user_kubeconfig_is_updated_only_if_it_uses_the_old_endpoint() {
         let place = |host: &str| (host.to_owned(), 6443);
         let (lb, old) = (place("lb"), place("old"));
         let moved = Some(kubeconfig_for("https://lb:6443"));

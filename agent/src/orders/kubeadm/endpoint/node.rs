@@ -1,6 +1,6 @@
-//! Brings this node's kubeconfigs to an endpoint, and has what reads them only at its start started anew.
+//! Points this node's kubeconfigs to an endpoint, and restarts the components that read them only at startup.
 //!
-//! What is to be started anew is recorded before the first file changes: a kill in between is made good by the next run.
+//! The pending restarts are recorded before the first file changes, so the next run completes them after a kill.
 
 use super::{kubeconfigs as rules, place, required};
 use crate::context::{Context, Done, Outcome};
@@ -15,7 +15,7 @@ use quorate_proto::v1::{Problem, SetNodeEndpoint};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// A file and its new text; `None`: it goes.
+/// A file and its new text. `None` deletes the file.
 type Change = (PathBuf, Option<Zeroizing<String>>);
 
 pub async fn run(context: &Context, order: &SetNodeEndpoint) -> Done {
@@ -25,7 +25,7 @@ pub async fn run(context: &Context, order: &SetNodeEndpoint) -> Done {
     let changes = plan(context, &endpoint, from.as_ref())?;
     let due = pending_restarts::record(context, changes.iter().map(|(file, _)| file.as_path()))?;
     for (file, text) in &changes {
-        context.say(format!("{}: now the new endpoint", file.display()));
+        context.say(format!("updating {} for the new endpoint", file.display()));
         match text {
             Some(text) => files::write_like(file, file, text.as_bytes())?,
             None => files::remove(file)?,
@@ -49,7 +49,7 @@ fn plan(context: &Context, endpoint: &Place, from: Option<&Place>) -> Result<Vec
     for name in KUBECONFIGS {
         let file = layout.kubernetes(name);
         let Some(text) = read(&file)? else { continue };
-        // Of a join that has gone through: the kubelet has its own file since.
+        // After a completed join, the kubelet has its own kubeconfig and no longer needs this one.
         if name == BOOTSTRAP_KUBELET && joined {
             changes.push((file, None));
             continue;
@@ -57,10 +57,10 @@ fn plan(context: &Context, endpoint: &Place, from: Option<&Place>) -> Result<Vec
         let changed = rules::of_kubeadm(name, &text, endpoint, own.as_ref()).map_err(|reason| {
             Problem::new(
                 "kubeconfig",
-                format!("cannot change a kubeconfig: {reason}"),
+                format!("cannot update the kubeconfig: {reason}"),
             )
             .at(file.display().to_string())
-            .because("not written by kubeadm, or edited by hand")
+            .because("kubeadm did not write the file, or it was edited by hand")
             .next("correct the file, or restore it with `kubeadm init phase kubeconfig`")
         })?;
         changes.extend(changed.map(|text| (file, Some(Zeroizing::new(text)))));
@@ -68,7 +68,7 @@ fn plan(context: &Context, endpoint: &Place, from: Option<&Place>) -> Result<Vec
     let file = context.paths.at(USERS);
     if let Some(text) = read(&file)?.filter(|_| !root_kubeconfig::is_ours(&file)) {
         let changed = rules::of_user(&text, endpoint, from);
-        // A link that root has made stays a link.
+        // If root's kubeconfig is a symbolic link, keep the link.
         let file = file.canonicalize().unwrap_or(file);
         changes.extend(changed.map(|text| (file, Some(Zeroizing::new(text)))));
     }
@@ -89,7 +89,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn plans_and_keeps_modes() {
+    fn updates_kubeconfigs_and_keeps_their_modes() {
         let root = tempfile::tempdir().unwrap();
         let (mut context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
         context.order = std::sync::Arc::new(quorate_proto::v1::Order {

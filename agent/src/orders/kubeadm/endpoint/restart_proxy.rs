@@ -14,12 +14,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The controller notices a changed template within a moment, unless no controller manager leads.
-const NOTICED_WITHIN: Duration = Duration::from_secs(60);
+/// The DaemonSet controller observes a new template almost at once, unless the controller manager has no leader.
+const OBSERVED_WITHIN: Duration = Duration::from_secs(60);
 const POD: &str = "/api/v1/namespaces/kube-system/pods";
-/// kube-proxy ends as soon as it is told to, and its rules stay in the kernel. So the next pod need not wait until the kubelet has tidied up
-/// after this one and told so, which takes seconds.
-const AT_ONCE: &str = "gracePeriodSeconds=0";
+/// kube-proxy exits at once and its rules stay in the kernel. The new pod therefore need not wait the seconds that the kubelet takes to
+/// clean up the old one and report it.
+const NO_GRACE_PERIOD: &str = "gracePeriodSeconds=0";
 
 pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
     ownership::require(context)?;
@@ -33,7 +33,7 @@ pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
         let patch = kube_proxy::template_patch(&wanted);
         api.merge(DAEMON_SET, &patch).await?;
     }
-    noticed(context, &mut api, &wanted).await?;
+    template_observed(context, &mut api, &wanted).await?;
     let strays = match order.strays.is_empty() {
         true => BTreeSet::new(),
         false => on(&api.get(PODS).await?.unwrap_or_default(), &order.strays),
@@ -46,11 +46,11 @@ pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
     Ok(Outcome::done())
 }
 
-/// What tells a new pod from an old one.
+/// Distinguishes new pods from old ones.
 struct Wanted {
     endpoint: String,
-    /// Pods that say that they were started for it, and have read another address since: a container that ends starts again in its pod. By
-    /// name, as whatever takes their place is new.
+    /// Pods whose annotation names the endpoint, but whose container has since restarted and read another address. They are tracked by
+    /// name, because any replacement is up to date.
     strays: BTreeSet<String>,
 }
 
@@ -67,12 +67,12 @@ fn on(list: &Value, nodes: &[String]) -> BTreeSet<String> {
     there.map(|pod| pod.name).collect()
 }
 
-/// Until the controller works by the new template: from the old one it would make pods of the old kind.
-async fn noticed(context: &Context, api: &mut Api, wanted: &str) -> Result<(), Problem> {
+/// Waits until the controller has observed the new template. Before that, it would create pods from the old one.
+async fn template_observed(context: &Context, api: &mut Api, wanted: &str) -> Result<(), Problem> {
     until(
         context,
-        "the controller of kube-proxy",
-        NOTICED_WITHIN,
+        "the kube-proxy DaemonSet to be updated",
+        OBSERVED_WITHIN,
         async || {
             let present = api.get(&cached(DAEMON_SET)).await?.unwrap_or_default();
             let seen = present["status"]["observedGeneration"].as_i64();
@@ -81,7 +81,7 @@ async fn noticed(context: &Context, api: &mut Api, wanted: &str) -> Result<(), P
                 true => Ok(()),
                 false => Err(Problem::new(
                     "daemon-set-unnoticed",
-                    "kube-proxy's new template is not noticed: no kube-controller-manager leads",
+                    "its new pod template has not been observed; kube-controller-manager may have no leader",
                 )
                 .at(DAEMON_SET)),
             }
@@ -99,14 +99,14 @@ async fn replaced(
     let mut deleted: BTreeSet<String> = BTreeSet::new();
     until(context, "kube-proxy", context.time_left(), async || {
         let list = api.get(&cached(PODS)).await?.unwrap_or_default();
-        let (old, waiting) = judge(&list, wanted, nodes);
-        // Side by side: each is several writes, and takes a second in a busy cluster.
+        let (old, waiting) = outdated(&list, wanted, nodes);
+        // Delete in parallel, because each deletion is several writes and takes a second in a busy cluster.
         let mut deleting = JoinSet::new();
         for pod in old.into_iter().filter(|pod| !deleted.contains(&pod.name)) {
-            context.say(format!("kube-proxy on {} starts anew", pod.node));
+            context.say(format!("restarting kube-proxy on {}", pod.node));
             let (mut api, path) = (
                 Api::new(&context.paths)?,
-                format!("{POD}/{}?{AT_ONCE}", pod.name),
+                format!("{POD}/{}?{NO_GRACE_PERIOD}", pod.name),
             );
             deleting.spawn(async move { api.delete(&path).await.map(|_| pod.name) });
         }
@@ -118,7 +118,7 @@ async fn replaced(
             false => Err(Problem::new(
                 "kube-proxy-not-ready",
                 format!(
-                    "no ready kube-proxy with this configuration on {}",
+                    "kube-proxy is not ready with the new configuration on {}",
                     waiting.join(", ")
                 ),
             )),
@@ -127,9 +127,9 @@ async fn replaced(
     .await
 }
 
-/// Pods to delete, and nodes without a ready one of the new kind. Those that end already are among them: the controller begins with one of
-/// its own accord when the template changes, and gives it time.
-fn judge(list: &Value, wanted: &Wanted, nodes: &[String]) -> (Vec<Pod>, Vec<String>) {
+/// Returns the pods to delete and the nodes without a ready new pod. Terminating pods are included, because the controller deletes one
+/// itself when the template changes, with the full grace period.
+fn outdated(list: &Value, wanted: &Wanted, nodes: &[String]) -> (Vec<Pod>, Vec<String>) {
     let pods = kube_proxy::pods(list);
     let ready = kube_proxy::ready_by_node(
         &pods
@@ -153,7 +153,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn which_pods_go_and_which_nodes_wait() {
+    fn selects_old_pods_and_nodes_without_a_ready_new_pod() {
         let pod = |name: &str, node: &str, endpoint: &str, ready: &str, ending: bool| {
             json!({
                 "metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint},
@@ -183,7 +183,7 @@ mod tests {
                 endpoint: "b:1".into(),
                 strays: on(&list, &strays),
             };
-            let (old, waiting) = judge(&list, &wanted, &nodes);
+            let (old, waiting) = outdated(&list, &wanted, &nodes);
             let old: Vec<&str> = old.iter().map(|pod| pod.name.as_str()).collect();
             assert_eq!(old, expected);
             assert_eq!(waiting, waits);

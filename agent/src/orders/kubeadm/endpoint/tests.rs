@@ -1,4 +1,4 @@
-//! Orders against an API server in the test's own process.
+//! Tests the endpoint orders against a fake API server.
 
 use super::*;
 use crate::context::Context;
@@ -69,7 +69,7 @@ async fn cluster() -> FakeApi {
     api
 }
 
-/// What the controller manager does.
+/// Signs cluster-info, as the controller manager does.
 fn sign(api: &FakeApi) {
     let mut info = api.get(cluster_info::PATH);
     info["data"]["jws-kubeconfig-aaaaaa"] = json!("new");
@@ -77,7 +77,7 @@ fn sign(api: &FakeApi) {
 }
 
 #[tokio::test]
-async fn every_object_moves_and_signatures_are_waited_for() {
+async fn updates_every_object_and_waits_for_signatures() {
     let api = cluster().await;
     let context = context(&api);
     let order = move_all();
@@ -86,7 +86,7 @@ async fn every_object_moves_and_signatures_are_waited_for() {
         while !cluster_info::signed(&api.get(cluster_info::PATH)).is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        // Not done without it.
+        // The order must not proceed without the signature.
         tokio::time::sleep(Duration::from_millis(300)).await;
         let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH)).unwrap();
         assert_eq!(text(&proxy), OLD);
@@ -103,13 +103,13 @@ async fn every_object_moves_and_signatures_are_waited_for() {
     ] {
         assert_eq!(text(&place.unwrap()), "lb.example:6443");
     }
-    // Again: nothing is written.
+    // A repeated order writes nothing.
     api.before(Box::new(|method, path, _| panic!("{method} {path}")));
     cluster::run(&context, &order).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_change_by_others_is_kept() {
+async fn a_concurrent_change_is_kept() {
     let api = cluster().await;
     let mut once = true;
     api.before(Box::new(move |_, path, objects| {
@@ -132,13 +132,13 @@ async fn a_change_by_others_is_kept() {
         (view.endpoint.as_str(), view.names),
         (OLD, vec!["lb.example".to_owned()])
     );
-    // Without an endpoint the other objects stay.
+    // Without an endpoint, the other objects are unchanged.
     let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH)).unwrap();
     assert_eq!(text(&proxy), OLD);
 }
 
 #[tokio::test]
-async fn unsigned_is_no_success() {
+async fn fails_if_cluster_info_stays_unsigned() {
     let api = cluster().await;
     let mut context = context(&api);
     context.deadline = Instant::now() + Duration::from_millis(500);
@@ -148,7 +148,7 @@ async fn unsigned_is_no_success() {
 }
 
 #[tokio::test]
-async fn kube_proxy_starts_anew_on_the_given_nodes() {
+async fn kube_proxy_restarts_on_the_given_nodes() {
     let api = FakeApi::start().await;
     let order = RestartKubeProxy {
         endpoint: endpoint(),
@@ -156,7 +156,7 @@ async fn kube_proxy_starts_anew_on_the_given_nodes() {
         strays: Vec::new(),
     };
     let context = context(&api);
-    // No kube-proxy at all: nothing to do.
+    // Without kube-proxy, there is nothing to do.
     restart_proxy::run(&context, &order).await.unwrap();
     let template = json!({"metadata": {"annotations": {}}});
     api.put(
@@ -171,11 +171,11 @@ async fn kube_proxy_starts_anew_on_the_given_nodes() {
             "spec": {"nodeName": "n1"},
             "status": {"conditions": [{"type": "Ready", "status": "True"}]}})
     };
-    // It is not waited for.
+    // The old pod is deleted without a grace period.
     let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
     api.put(path, pod("old", ""));
     api.put(kube_proxy::PODS, json!({"items": [pod("old", "")]}));
-    // The controllers of the cluster.
+    // Simulate the DaemonSet controller.
     let new = pod("new", "lb.example:6443");
     api.before(Box::new(move |method, at, objects| {
         if *method == hyper::Method::DELETE {

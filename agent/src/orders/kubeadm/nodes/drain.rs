@@ -9,20 +9,20 @@ use crate::kubeadm::ownership;
 use quorate_proto::v1::{DrainNode, Problem};
 use std::time::Duration;
 
-/// Beyond kubectl's own limit: it gives its reasons before it is ended.
+/// Added to kubectl's own timeout, so that it can print its reasons before it is killed.
 const MARGIN: Duration = Duration::from_secs(15);
-/// One write to one object.
+/// Uncordoning is a single write.
 const UNCORDON_WITHIN: Duration = Duration::from_secs(15);
-/// A kubelet that is not heard never says that a pod has ended: a second past its grace period it is left to the reset that follows.
+/// An unreachable kubelet never confirms that a pod has stopped. One second after its grace period, the pod is left to the reset.
 const WITHOUT_KUBELET: &str = "--skip-wait-for-delete-timeout=1";
-/// Lines that name the pods that would not go.
+/// How many lines of kubectl's output to quote. They name the pods that were not evicted.
 const REASON_LINES: usize = 6;
 
 pub async fn run(context: &Context, order: &DrainNode) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
     let Some(node) = api.get(&nodes::node_path(&order.name)).await? else {
-        context.say(format!("there is no node {}", order.name));
+        context.say(format!("node {} not found", order.name));
         return Ok(Outcome::done());
     };
     let within = Duration::from_secs(order.within_seconds.into());
@@ -39,17 +39,17 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         Ok(output) => blocked(order, &output.tail(REASON_LINES).join(" | ")),
         Err(problem) => problem,
     };
-    // It stays in the cluster, and so it is to be of use.
+    // The node stays in the cluster, so make it schedulable again.
     let uncordon = kubectl(&context.paths)?
         .args(["uncordon", &order.name])
         .timeout(UNCORDON_WITHIN);
     if let Err(other) = uncordon.ok().await {
-        context.say(format!("{} stays cordoned: {other}", order.name));
+        context.say(format!("cannot uncordon {}: {other}", order.name));
     }
     Err(problem)
 }
 
-/// Pods without a controller would keep it for good, and so would scratch volumes: both are lost with the node in any case.
+/// Unmanaged pods and emptyDir volumes would block the drain forever, and are lost with the node anyway.
 fn arguments(order: &DrainNode) -> [String; 6] {
     [
         "drain".to_owned(),
@@ -65,13 +65,13 @@ fn blocked(order: &DrainNode, said: &str) -> Problem {
     Problem::new(
         "drain-blocked",
         format!(
-            "the pods of {} have not left within {} s; it is schedulable again",
+            "node {} was not drained within {} s; it is schedulable again",
             order.name, order.within_seconds
         ),
     )
     .at(&order.name)
     .because(said)
-    .next("see what disruption budgets allow: kubectl get pdb -A; then remove the node again")
+    .next("check the PodDisruptionBudgets with `kubectl get pdb -A`, then remove the node again")
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-/// Remembers on the Node itself what was set from the cluster file.
+/// The Node annotation that records which labels and taints came from the cluster file.
 pub const APPLIED: &str = "quorate.dev/applied";
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ struct Applied {
     taints: BTreeSet<String>,
 }
 
-/// A merge patch that brings `node` to `target`, or nothing if it is there. Bound to the version that was read.
+/// Returns a merge patch that makes `node` match `target`, or `None` if it already does. The patch is bound to the resourceVersion.
 pub fn patch(node: &Value, target: &NodeConfig) -> Option<Value> {
     let before = remembered(node);
     let labels = wanted_labels(target);
@@ -78,7 +78,7 @@ fn label_changes(
     gone.chain(set).collect()
 }
 
-/// The whole list, as a merge patch replaces it; nothing if it stays.
+/// Returns the whole list, because a merge patch replaces it, or `None` if it is unchanged.
 fn taint_list(node: &Value, before: &Applied, wanted: &[Value]) -> Option<Vec<Value>> {
     let present = array(&node["spec"]["taints"]).to_vec();
     let mut list: Vec<Value> = present

@@ -1,7 +1,7 @@
 //! Sets the labels, taints and zone of a Node object, or deletes it.
 
-use super::labels;
-use crate::context::{Context, Done, Outcome};
+use super::{ATTEMPTS, conflict, labels};
+use crate::context::{Context, Done, Outcome, malformed};
 use crate::kube::api::Api;
 use crate::kube::objects::nodes;
 use crate::kubeadm::ownership;
@@ -9,20 +9,15 @@ use crate::state::markers;
 use quorate_proto::v1::{ConfigureNode, DeleteNode, Problem};
 use serde_json::json;
 
-/// Kubelet and controllers write to a Node as well; each collision costs one more try.
-const ATTEMPTS: usize = 10;
-
 pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
     ownership::require(context)?;
-    let target = action.target.as_ref().ok_or_else(|| {
-        Problem::new("order-malformed", "the order names no node to configure")
-            .because("coordinator and agent of different versions")
-    })?;
+    let target = action.target.as_ref();
+    let target = target.ok_or_else(|| malformed("the order has no node to configure"))?;
     let path = nodes::node_path(&target.name);
     let mut api = Api::new(&context.paths)?;
     for _ in 0..ATTEMPTS {
         let node = api.get(&path).await?.ok_or_else(|| {
-            Problem::new("node-missing", format!("there is no node {}", target.name))
+            Problem::new("node-missing", format!("node {} not found", target.name))
                 .because("its kubelet has not registered it yet")
         })?;
         let settled = match labels::patch(&node, target) {
@@ -33,7 +28,7 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
             markers::update(&context.paths, |marks| {
                 let nodes = &mut marks.configured_nodes;
                 match action.digest.is_empty() {
-                    // The file asks for nothing any more.
+                    // The cluster file no longer sets anything on this Node.
                     true => nodes.remove(&target.name),
                     false => nodes.insert(target.name.clone(), action.digest.clone()),
                 };
@@ -41,10 +36,10 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
             return Ok(Outcome::done());
         }
     }
-    Err(Problem::new("api-refused", "the Node was changed by others at each try").at(path))
+    Err(conflict(&path))
 }
 
-/// On condition that it is still the object that was read: a kubelet that has come meanwhile keeps its Node.
+/// Deletes a Node that no kubelet has written to. The preconditions protect a kubelet that registers in the meantime.
 async fn delete_unwritten(api: &mut Api, path: &str) -> Result<bool, Problem> {
     let Some(node) = api.get(path).await? else {
         return Ok(false);
@@ -52,10 +47,10 @@ async fn delete_unwritten(api: &mut Api, path: &str) -> Result<bool, Problem> {
     let version = &node["status"]["nodeInfo"]["kubeletVersion"];
     if version.as_str().is_some_and(|it| !it.is_empty()) {
         return Err(
-            Problem::new("node-written", "a kubelet has written this Node by now")
+            Problem::new("node-written", "a kubelet has registered this Node")
                 .at(path)
                 .because("a machine has joined under this name")
-                .next("quorate status shows it, and what can be done"),
+                .next("run `quorate status` to see the node and the next steps"),
         );
     }
     let metadata = &node["metadata"];
@@ -77,7 +72,7 @@ pub async fn delete(context: &Context, action: &DeleteNode) -> Done {
         false => api.delete(&path).await?,
     };
     if !deleted {
-        context.say(format!("node {} is gone already", action.name));
+        context.say(format!("node {} is already deleted", action.name));
     }
     markers::update(&context.paths, |marks| {
         marks.configured_nodes.remove(&action.name);

@@ -1,5 +1,6 @@
 //! Taints a dead node as out of service and force-deletes its pods, and removes the taint again.
 
+use super::{ATTEMPTS, conflict};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::objects::{nodes, pods};
@@ -7,30 +8,27 @@ use crate::kubeadm::ownership;
 use jiff::Timestamp;
 use quorate_proto::v1::{Problem, TaintNode, UntaintNode};
 
-/// Controllers write to a Node as well; each collision costs one more try.
-const ATTEMPTS: usize = 10;
-
-/// Pods are freed that would run twice if the node lived: the last looks at its lease are taken here, the second one after the taint is
-/// on. A kubelet that renews its lease after that look starts with the taint, and admits none of these pods.
+/// The force-deleted pods would run twice if the node were alive, so its lease is checked both before and after the taint is set. A kubelet
+/// that renews its lease after the second check sees the taint and admits none of these pods.
 pub async fn taint(context: &Context, order: &TaintNode) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
     let path = nodes::node_path(&order.name);
     for _ in 0..ATTEMPTS {
         let Some(node) = api.get(&path).await? else {
-            context.say(format!("there is no node {}", order.name));
+            context.say(format!("node {} not found", order.name));
             return Ok(Outcome::done());
         };
         still_dead(&mut api, order).await?;
         let Some(patch) = nodes::taint(&node) else {
-            return free(context, &mut api, order).await;
+            return force_delete_pods(context, &mut api, order).await;
         };
         if api.merge(&path, &patch).await?.is_some() {
             still_dead(&mut api, order).await?;
-            return free(context, &mut api, order).await;
+            return force_delete_pods(context, &mut api, order).await;
         }
     }
-    Err(collided(&path))
+    Err(conflict(&path))
 }
 
 async fn still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Problem> {
@@ -41,9 +39,9 @@ async fn still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Problem> {
     }
 }
 
-/// Ends the node's pods as Kubernetes' garbage collector would: that one waits until the node is NotReady, most of a minute, and then
-/// for its next round. Volumes are detached as soon as no pod of the node uses them, because of the taint.
-async fn free(context: &Context, api: &mut Api, order: &TaintNode) -> Done {
+/// Force-deletes the node's pods as the pod garbage collector would, but without waiting most of a minute for NotReady and then for its
+/// next run. Because of the taint, volumes are detached as soon as no pod on the node uses them.
+async fn force_delete_pods(context: &Context, api: &mut Api, order: &TaintNode) -> Done {
     let pods = api.get(&nodes::pods_path(&order.name)).await?;
     let pods = pods.unwrap_or_default();
     let taint = nodes::out_of_service();
@@ -54,14 +52,14 @@ async fn free(context: &Context, api: &mut Api, order: &TaintNode) -> Done {
             continue;
         };
         if let Some(patch) = pods::failed(pod, &Timestamp::now().to_string()) {
-            // Refused when it is gone or another one by now, which the deletion finds as well.
+            // This fails if the pod is gone or was replaced. The deletion handles both cases.
             if let Err(problem) = api.merge(&format!("{path}/status"), &patch).await {
-                context.say(format!("the status of {path} was not written: {problem}"));
+                context.say(format!("cannot update the status of {path}: {problem}"));
             }
         }
         freed += usize::from(api.delete_as(&path, &pods::deletion(pod)).await?);
     }
-    context.say(format!("{freed} pods of {} were freed", order.name));
+    context.say(format!("force-deleted {freed} pods on {}", order.name));
     Ok(Outcome::done())
 }
 
@@ -78,24 +76,20 @@ pub async fn untaint(context: &Context, order: &UntaintNode) -> Done {
             return Ok(Outcome::done());
         }
     }
-    Err(collided(&path))
+    Err(conflict(&path))
 }
 
 fn alive(name: &str, has_lease: bool) -> Problem {
     let because = match has_lease {
-        true => "its kubelet has renewed its lease since it was taken for dead",
-        false => "its kubelet has no lease any more",
+        true => "its kubelet has renewed its lease since the node was declared dead",
+        false => "its kubelet no longer has a lease",
     };
     Problem::new(
         "node-alive",
-        format!("{name} is not declared out of service"),
+        format!("refusing to mark node {name} as out of service"),
     )
     .at(name)
     .because(because)
-}
-
-fn collided(path: &str) -> Problem {
-    Problem::new("api-refused", "the Node was changed by others at each try").at(path)
 }
 
 #[cfg(test)]

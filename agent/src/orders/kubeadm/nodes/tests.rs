@@ -36,9 +36,8 @@ async fn a_node_is_deleted_and_its_labels_forgotten() {
     }
 }
 
-/// A Node that is nobody's goes; one that a kubelet has written meanwhile stays.
 #[tokio::test]
-async fn only_a_node_that_no_kubelet_wrote_is_deleted_as_such() {
+async fn unwritten_only_keeps_a_node_that_a_kubelet_registered() {
     let api = FakeApi::start().await;
     markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
     let path = nodes::node_path(NODE);
@@ -67,9 +66,9 @@ async fn only_a_node_that_no_kubelet_wrote_is_deleted_as_such() {
     }
 }
 
-/// It never registered, or an earlier delivery came further than its result did.
+/// The node never registered, or an earlier delivery succeeded but its result was lost.
 #[tokio::test]
-async fn a_node_that_is_not_there_is_drained_already() {
+async fn a_missing_node_counts_as_drained() {
     let api = FakeApi::start().await;
     let order = DrainNode {
         name: NODE.into(),
@@ -77,7 +76,7 @@ async fn a_node_that_is_not_there_is_drained_already() {
     };
     let foreign = drain::run(&on_control_plane(&api), &order).await.err();
     let code = foreign.map(|problem| problem.code);
-    assert_eq!(code.as_deref(), Some("not-prepared"), "not of the cluster");
+    assert_eq!(code.as_deref(), Some("not-prepared"), "not in the cluster");
     markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
     for _ in 0..2 {
         drain::run(&on_control_plane(&api), &order).await.unwrap();

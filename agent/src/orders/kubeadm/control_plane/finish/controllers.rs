@@ -17,7 +17,7 @@ use std::time::Duration;
 const HANDSHAKE: Duration = Duration::from_secs(2);
 /// The controller manager creates it once all of its controllers have been initialized.
 const DEFAULT_ACCOUNT: &str = "/api/v1/namespaces/default/serviceaccounts/default";
-/// Three runs of the controller manager, each of which waits for the lease of the one before.
+/// Allows three starts of the controller manager, each of which waits for the previous lease to expire.
 const CONTROLLERS_WITHIN: Duration = Duration::from_secs(90);
 
 pub async fn started(context: &Context) -> Result<(), Problem> {
@@ -36,7 +36,7 @@ pub async fn started(context: &Context) -> Result<(), Problem> {
         };
         wait::until_started(context, component.name(), &pods, serves).await?;
     }
-    // Some wrong settings end the controller manager only after it has become the leader. Its default settings are not worth the wait.
+    // Some invalid settings crash the controller manager only after it becomes the leader. With default settings, skip this wait.
     let documents = Documents::of(context.cluster()?)?;
     if documents
         .field("ClusterConfiguration", &["controllerManager"])
@@ -47,7 +47,8 @@ pub async fn started(context: &Context) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
     let works = wait::until(context, "the controllers", CONTROLLERS_WITHIN, async || {
         let account = api.get(DEFAULT_ACCOUNT).await?;
-        account.ok_or_else(|| Problem::new("not-ready", "there is no default service account"))
+        account
+            .ok_or_else(|| Problem::new("not-ready", "the default ServiceAccount does not exist"))
     });
     match crash_loop::guard(context, &pods, works).await {
         Err(problem) if problem.is_permanent() => Err(problem),

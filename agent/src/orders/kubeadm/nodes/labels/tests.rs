@@ -22,7 +22,7 @@ fn target(zone: &str, labels: &[(&str, &str)], taints: &[(&str, &str, &str)]) ->
     }
 }
 
-/// As the API server applies a merge patch: null removes.
+/// Applies a merge patch as the API server does: null removes a key.
 fn apply(node: &mut Value, patch: &Value) {
     merge(node, patch);
     if let Some(labels) = node["metadata"]["labels"].as_object_mut() {
@@ -31,7 +31,7 @@ fn apply(node: &mut Value, patch: &Value) {
 }
 
 #[test]
-fn follows_the_wish_and_leaves_others_alone() {
+fn applies_the_desired_state_and_keeps_other_labels_and_taints() {
     let foreign = json!({"key": "other", "effect": "NoExecute", "timeAdded": "t"});
     let mut node = json!({
         "metadata": {"resourceVersion": "1", "labels": {"kubernetes.io/os": "linux"}},
@@ -66,19 +66,19 @@ fn follows_the_wish_and_leaves_others_alone() {
         assert_eq!(
             super::patch(&node, step),
             None,
-            "a second time there is nothing to do"
+            "the second run changes nothing"
         );
     }
 }
 
 #[test]
-fn a_label_that_the_user_set_by_hand_stays_when_it_is_not_wished() {
+fn a_manually_set_label_is_kept() {
     let node = json!({"metadata": {"resourceVersion": "1", "labels": {"mine": "1"}}, "spec": {}});
     assert_eq!(patch(&node, &target("", &[], &[])), None);
 }
 
 #[test]
-fn a_remembered_label_that_is_gone_already_is_only_forgotten() {
+fn an_already_removed_label_is_only_dropped_from_the_annotation() {
     let node = json!({
         "metadata": {"resourceVersion": "1", "annotations": {APPLIED: "{\"labels\":[\"x\"],\"taints\":[]}"}},
         "spec": {},

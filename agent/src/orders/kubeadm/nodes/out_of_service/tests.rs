@@ -40,6 +40,12 @@ fn renew(api: &FakeApi, time: &str) {
     api.put(&nodes::lease_path(NODE), lease);
 }
 
+/// The code of the problem that the taint order fails with.
+async fn refusal(api: &FakeApi) -> String {
+    let done = taint(&on_control_plane(api), &order()).await;
+    done.err().unwrap().code
+}
+
 fn taints(api: &FakeApi) -> Value {
     api.get(&nodes::node_path(NODE))["spec"]["taints"].clone()
 }
@@ -60,14 +66,10 @@ async fn a_dead_node_is_tainted_once_and_untainted_once() {
 }
 
 #[tokio::test]
-async fn a_node_that_lives_is_not_tainted() {
+async fn a_live_node_is_not_tainted() {
     let api = api(json!([])).await;
     renew(&api, "1970-01-01T00:00:05.000001Z");
-    let problem = taint(&on_control_plane(&api), &order())
-        .await
-        .err()
-        .unwrap();
-    assert_eq!(problem.code, "node-alive");
+    assert_eq!(refusal(&api).await, "node-alive");
     assert_eq!(taints(&api), json!([]));
 }
 
@@ -96,14 +98,14 @@ fn is_there(api: &FakeApi, name: &str) -> bool {
 }
 
 #[tokio::test]
-async fn its_pods_are_freed_but_those_that_tolerate_it() {
+async fn pods_are_deleted_unless_they_tolerate_the_taint() {
     let api = api(json!([])).await;
     let tolerant = json!({"spec": {"tolerations": [{"operator": "Exists"}]}});
     put_pods(
         &api,
         &[pod("a", json!({})), pod("b", tolerant), pod("c", json!({}))],
     );
-    // One of the same name that was made since.
+    // A newer pod with the same name.
     api.put(
         &pod_path("c"),
         pod("c", json!({"metadata": {"uid": "new"}})),
@@ -127,13 +129,13 @@ async fn its_pods_are_freed_but_those_that_tolerate_it() {
     assert_eq!(
         deleted[0].2,
         Some(json!("Failed")),
-        "it is said to have ended first"
+        "the pod is marked as failed before it is deleted"
     );
 }
 
-/// Between the taint and the pods: a kubelet that is back ends them itself, in order.
+/// A kubelet that returns right after the taint is set stops its pods itself, gracefully.
 #[tokio::test]
-async fn nothing_is_freed_of_a_node_that_comes_back_with_the_taint() {
+async fn no_pod_is_deleted_if_the_node_returns_after_the_taint() {
     let api = api(json!([])).await;
     put_pods(&api, &[pod("a", json!({}))]);
     api.before(Box::new(move |_, path, objects| {
@@ -143,29 +145,25 @@ async fn nothing_is_freed_of_a_node_that_comes_back_with_the_taint() {
         }
     }));
     for _ in 0..2 {
-        let problem = taint(&on_control_plane(&api), &order())
-            .await
-            .err()
-            .unwrap();
-        assert_eq!(problem.code, "node-alive");
+        assert_eq!(refusal(&api).await, "node-alive");
         assert!(is_there(&api, "a"));
     }
     assert_eq!(taints(&api), json!([ours()]));
 }
 
 #[tokio::test]
-async fn killed_after_the_taint_it_frees_the_pods_the_next_time() {
+async fn a_retry_after_a_kill_deletes_the_remaining_pods() {
     let api = api(json!([ours()])).await;
     put_pods(&api, &[pod("a", json!({})), pod("b", json!({}))]);
-    // Killed between two pods as well.
+    // The first attempt had already deleted one pod.
     api.put(&pod_path("a"), Value::Null);
     taint(&on_control_plane(&api), &order()).await.unwrap();
     assert!(!is_there(&api, "b"));
 }
 
-/// The kubelet renews its lease between the look at the Node and the write, which then collides with another write.
+/// The kubelet renews its lease between the read of the Node and the write, which then conflicts with another write.
 #[tokio::test]
-async fn the_lease_is_looked_at_again_after_a_collision() {
+async fn the_lease_is_checked_again_after_a_conflict() {
     let api = api(json!([])).await;
     let mut first = true;
     api.before(Box::new(move |_, path, objects| {
@@ -175,17 +173,13 @@ async fn the_lease_is_looked_at_again_after_a_collision() {
             lease["spec"]["renewTime"] = json!("1970-01-01T00:00:07Z");
         }
     }));
-    let problem = taint(&on_control_plane(&api), &order())
-        .await
-        .err()
-        .unwrap();
-    assert_eq!(problem.code, "node-alive");
+    assert_eq!(refusal(&api).await, "node-alive");
     assert_eq!(taints(&api), json!([]));
 }
 
-/// It died before its kubelet made the lease.
+/// The node died before its kubelet created the lease.
 #[tokio::test]
-async fn a_node_without_a_lease_is_known_by_its_status() {
+async fn a_node_without_a_lease_is_judged_by_its_heartbeat() {
     let api = api(json!([])).await;
     api.put(&nodes::lease_path(NODE), Value::Null);
     for (heartbeat, expected) in [
@@ -205,7 +199,7 @@ async fn a_node_without_a_lease_is_known_by_its_status() {
 }
 
 #[tokio::test]
-async fn what_an_administrator_has_set_stays() {
+async fn a_taint_set_by_an_administrator_is_kept() {
     let api = api(json!([ours()])).await;
     taint(&on_control_plane(&api), &order()).await.unwrap();
     let order = UntaintNode { name: NODE.into() };
@@ -214,13 +208,9 @@ async fn what_an_administrator_has_set_stays() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_gone_needs_nothing() {
+async fn a_deleted_node_needs_no_change() {
     let api = FakeApi::start().await;
-    let foreign = taint(&on_control_plane(&api), &order())
-        .await
-        .err()
-        .unwrap();
-    assert_eq!(foreign.code, "not-prepared", "not of the cluster");
+    assert_eq!(refusal(&api).await, "not-prepared", "not in the cluster");
     markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
     taint(&on_control_plane(&api), &order()).await.unwrap();
     let order = UntaintNode { name: NODE.into() };
@@ -228,7 +218,7 @@ async fn a_node_that_is_gone_needs_nothing() {
 }
 
 #[tokio::test]
-async fn the_life_of_a_node_is_read() {
+async fn reads_a_nodes_liveness() {
     let api = api(json!([ours()])).await;
     api.put(
         &nodes::pods_path(NODE),
