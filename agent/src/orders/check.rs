@@ -1,4 +1,4 @@
-//! Order check: every health check that this node can make of itself now, each finding with its cause and the next step.
+//! Runs this node's health checks. Each failed check reports its cause and the next step.
 
 mod certificates;
 mod crashes;
@@ -23,7 +23,7 @@ pub async fn run(context: &Context, action: &Check) -> Done {
     let marks = markers::load(&context.paths)?;
     let documents = Documents::of(&cluster)?;
     let mut findings = check_all(context, action, &cluster, &node, &marks, &documents).await;
-    // By name only: who accepts "all" of a machine's shortcomings still wants to know of an ill cluster.
+    // `all` applies only to preflight. A health check must be ignored by name, so that an unhealthy cluster is still reported.
     let named = |check: &&String| !check.eq_ignore_ascii_case("all");
     let ignored: Vec<String> = cluster
         .ignore_preflight_errors
@@ -58,7 +58,7 @@ async fn check_all(
     );
     let mut findings = services;
     if findings.is_empty() {
-        findings.push(ok("Role", "this node has no running part of a cluster yet"));
+        findings.push(ok("Role", "no cluster component runs on this node yet"));
     }
     if roles.etcd {
         findings.extend(unfinished(&cluster.name, marks));
@@ -85,7 +85,7 @@ async fn check_all(
     findings
 }
 
-/// Of a member: promoted to a voter it counts for the quorum, whether the rest of its join was done or not.
+/// A promoted member counts toward the quorum even if the rest of its join has not finished.
 fn unfinished(cluster: &str, marks: &Marks) -> Option<Finding> {
     if !marks.finished.is_empty() {
         return None;
@@ -94,14 +94,14 @@ fn unfinished(cluster: &str, marks: &Marks) -> Option<Finding> {
         "join-unfinished",
         "this node votes in etcd, but its join has not finished",
     )
-    .because("a step of the join failed after etcd had given the node its vote, or is still under way")
+    .because("a join step after the promotion to voter has failed or is still running")
     .next(format!(
-        "quorate status {cluster}; if the join has failed, correct what is named and apply the cluster file again"
+        "quorate status {cluster}; if the join has failed, fix the reported problem and apply the cluster file again"
     ));
     Some(warning("Join", problem))
 }
 
-/// What runs here by the node's own marks and by etcd's member list, whatever the order says that it should become.
+/// What runs on this node according to its markers and etcd's member list, regardless of the desired state.
 #[derive(Debug, PartialEq, Eq)]
 struct Roles {
     etcd: bool,
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_and_a_vote_tell_what_runs_here() {
+    fn roles_follow_from_markers_and_voter_status() {
         let mark = || "sha256:0".to_owned();
         let member = Marks {
             finished: mark(),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_that_never_ended_is_told_with_what_to_do() {
+    fn an_unfinished_join_is_reported_with_a_next_step() {
         let mut marks = Marks {
             prepared: "sha256:0".to_owned(),
             ..Marks::default()

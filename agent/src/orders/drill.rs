@@ -1,5 +1,5 @@
-//! Orders for drills. [`take_down`] crashes a part of one node and brings it back, while [`measure`] on another node records what
-//! clients notice. [`pod`] evicts a pod and waits for its replacement.
+//! Orders for drills. [`take_down`] crashes a component on one node and restores it, while [`measure`] on another node records the
+//! effect on clients. [`pod`] evicts a pod and waits for its replacement.
 
 mod client;
 pub mod measure;

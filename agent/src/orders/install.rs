@@ -1,5 +1,5 @@
-//! Order install: brings host settings, packages, programs, the container runtime and images to what the role needs.
-//! Everything that is right already is left alone; what is wanted but has no source refuses before anything changes.
+//! Installs the host settings, packages, binaries, container runtime and images that the node's role needs.
+//! Anything that is already correct is left alone. If something has no source, the order fails before it changes anything.
 
 mod binaries;
 mod downloads;
@@ -26,14 +26,14 @@ pub async fn run(context: &Context, action: &Install) -> Done {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
     match action.images_only {
         true => images::bring(context, &archives, &mut Fetches::default()).await?,
-        false => everything(context, action, &archives).await?,
+        false => install_all(context, action, &archives).await?,
     }
-    // All of it has its place elsewhere now: in containerd, dpkg and the programs' folder.
-    // The cache may be a mount point or a link, so only its entries go. They are named by digest.
+    // The artifacts are now in containerd, dpkg and the binary directory, so the cached copies can be deleted.
+    // The cache may be a mount point or a link, so only its entries are removed. They are named by digest.
     let cache = context.paths.artifacts();
     let is_digest = |name: &str| name.len() == 64 && hex::decode(name).is_ok();
     if let Err(problem) = files::remove_entries(&cache, is_digest) {
-        tracing::warn!(%problem, "artifacts that are installed stay until the next installation");
+        tracing::warn!(%problem, "cannot clear the artifact cache; the next installation will retry");
     }
     files::remove_if_empty(&cache);
     markers::update(&context.paths, |marks| {
@@ -45,15 +45,15 @@ pub async fn run(context: &Context, action: &Install) -> Done {
     Ok(Outcome::done())
 }
 
-async fn everything(
+async fn install_all(
     context: &Context,
     action: &Install,
     archives: &[&ArtifactRef],
 ) -> Result<(), Problem> {
     let cluster = context.cluster()?;
     let documents = Documents::of(cluster)?;
-    let survey = Survey::make(context, action, cluster, archives).await?;
-    let mut fetches = Fetches::start(context, survey.artifacts());
+    let inventory = Inventory::make(context, action, cluster, archives).await?;
+    let mut fetches = Fetches::start(context, inventory.artifacts());
     match (&action.containerd, documents.allow_swap()) {
         (Some(_), false) => swap::off(context).await?,
         (Some(_), true) => swap::allow(context)?,
@@ -62,48 +62,48 @@ async fn everything(
     packages::bring(
         context,
         action,
-        &survey.plan,
-        &survey.installed,
+        &inventory.plan,
+        &inventory.installed,
         &mut fetches,
     )
     .await?;
-    // If this step succeeded, a newer package would never be installed.
+    // Fail here: once this step is marked complete, a newer package would never be installed.
     if cluster.distribution() == Distribution::Etcd && context.node()?.member {
         crate::etcd::version::require_installed().await?;
     }
-    binaries::bring(context, &survey.changed_programs, &mut fetches).await?;
-    binaries::kubelet_unit(context, &survey.programs, survey.packaged_kubelet).await?;
-    if let Some(asked) = &action.containerd {
+    binaries::bring(context, &inventory.changed_programs, &mut fetches).await?;
+    binaries::kubelet_unit(context, &inventory.programs, inventory.packaged_kubelet).await?;
+    if let Some(config) = &action.containerd {
         kernel::prepare(context, &cluster.ignore_preflight_errors).await?;
-        runtime(context, asked.clone(), &documents, archives).await?;
+        runtime(context, config.clone(), &documents, archives).await?;
         images::bring(context, archives, &mut fetches).await?;
-        right_kubeadm(cluster).await?;
+        verify_kubeadm_version(cluster).await?;
     }
     Ok(())
 }
 
 async fn runtime(
     context: &Context,
-    mut asked: ContainerdConfig,
+    mut config: ContainerdConfig,
     documents: &Documents,
     archives: &[&ArtifactRef],
 ) -> Result<(), Problem> {
     let host = host_config::load(&context.paths)?;
-    if asked.sandbox_image.is_empty() {
+    if config.sandbox_image.is_empty() {
         let mut present = containerd::images::listed().await;
         present.extend(archives.iter().flat_map(|it| it.images.iter().cloned()));
         let hosts = host.sandbox_image();
         let image = sandbox_image::image(context.cluster()?, documents, hosts.as_deref(), &present);
-        asked.sandbox_image = image.await.unwrap_or_default();
+        config.sandbox_image = image.await.unwrap_or_default();
     }
-    runtime::configure(context, &asked, &host).await
+    runtime::configure(context, &config, &host).await
 }
 
-/// What is there, and so what is to be done.
-struct Survey<'a> {
+/// What is installed on the node, and what remains to be installed.
+struct Inventory<'a> {
     installed: Installed,
     plan: packages::Plan,
-    /// Programs that this node takes as plain files, and those of them that differ.
+    /// The binaries that this node installs as plain files, and those among them that have changed.
     programs: Vec<&'a ArtifactRef>,
     changed_programs: Vec<ArtifactRef>,
     /// Whether the node runs a kubelet that comes as a package.
@@ -111,7 +111,7 @@ struct Survey<'a> {
     images: Vec<ArtifactRef>,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> Inventory<'a> {
     async fn make(
         context: &Context,
         action: &'a Install,
@@ -137,7 +137,7 @@ impl<'a> Survey<'a> {
             changed_programs = binaries::changed(&context.paths, &programs).await?;
             images = images::needed(&context.paths, archives).await;
         }
-        Ok(Survey {
+        Ok(Inventory {
             installed,
             plan,
             programs,
@@ -147,7 +147,7 @@ impl<'a> Survey<'a> {
         })
     }
 
-    /// In the order in which they are needed.
+    /// Returns the artifacts to download, in the order in which they are needed.
     fn artifacts(&self) -> impl Iterator<Item = &ArtifactRef> {
         self.plan
             .files
@@ -157,29 +157,32 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// kubeadm makes a cluster of its own version.
-async fn right_kubeadm(cluster: &ClusterConfig) -> Result<(), Problem> {
+/// The version of kubeadm determines the version of the cluster that it creates.
+async fn verify_kubeadm_version(cluster: &ClusterConfig) -> Result<(), Problem> {
     match cluster.distribution() {
         Distribution::Kubeadm => {}
         Distribution::Etcd | Distribution::Unspecified => return Ok(()),
     }
     let there = required::version("kubeadm").await.ok_or_else(|| {
-        Problem::new("kubeadm-missing", "kubeadm does not tell its version")
+        Problem::new("kubeadm-missing", "cannot determine the version of kubeadm")
             .at("kubeadm")
-            .because("the delivered file is no program of this machine's architecture")
-            .next("quorate artifacts add kubeadm, kubelet and kubectl of the cluster's version")
+            .because("the installed file is not an executable for this machine's architecture")
+            .next("add kubeadm, kubelet and kubectl in the cluster's version with `quorate artifacts add`")
     })?;
     if required::same(&there, &cluster.version) {
         return Ok(());
     }
     Err(Problem::new(
         "kubeadm-version",
-        format!("kubeadm is {there}, the cluster is {}", cluster.version),
+        format!(
+            "kubeadm is version {there}, but the cluster needs {}",
+            cluster.version
+        ),
     )
     .at("kubeadm")
-    .because("another kubeadm comes first in the path, or the artifact is mislabelled")
+    .because("another kubeadm comes first in PATH, or the artifact is mislabelled")
     .next(format!(
-        "deliver kubeadm {} as a package or an artifact",
+        "provide kubeadm {} as a package or an artifact",
         cluster.version
     )))
 }

@@ -17,12 +17,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const PROGRAM: &str = "/usr/sbin/haproxy";
-/// Checking reads one file and resolves names.
-const CHECK_WITHIN: Duration = Duration::from_secs(30);
+/// Validation reads one file and resolves names.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// A new process takes over within a second; a busy machine needs longer.
-const TAKES_OVER_WITHIN: Duration = Duration::from_secs(20);
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
-/// Lines of HAProxy's own message that are worth showing.
+/// How many lines of HAProxy's output an error shows.
 const MESSAGE_LINES: usize = 8;
 
 pub async fn run(context: &Context, order: &ConfigureLoadBalancer) -> Done {
@@ -38,8 +38,8 @@ pub async fn run(context: &Context, order: &ConfigureLoadBalancer) -> Done {
     server_state::forget(paths)?;
     if !same {
         check(&file, &text).await?;
-        free(paths, order)?;
-        take_out_retired(context, order).await;
+        check_ports_free(paths, order)?;
+        drain_removed_servers(context, order).await;
         if let Some(present) = &present {
             history::keep(&file, present)?;
         }
@@ -54,14 +54,14 @@ pub async fn run(context: &Context, order: &ConfigureLoadBalancer) -> Done {
     Ok(Outcome::done())
 }
 
-/// HAProxy's own judgement, on a file beside the real one.
+/// Has HAProxy validate a draft next to the real configuration file.
 async fn check(file: &Path, text: &str) -> Result<(), Problem> {
     let draft = file.with_extension("cfg.quorate-draft");
     files::write_atomic(&draft, text.as_bytes(), 0o644)?;
     let output = Tool::new(PROGRAM)
         .args(["-c", "-f"])
         .arg(draft.display().to_string())
-        .timeout(CHECK_WITHIN)
+        .timeout(CHECK_TIMEOUT)
         .run()
         .await;
     files::remove(&draft)?;
@@ -71,15 +71,15 @@ async fn check(file: &Path, text: &str) -> Result<(), Problem> {
     }
     Err(Problem::new(
         "load-balancer-invalid",
-        "HAProxy does not accept the configuration; the old one stays",
+        "HAProxy rejected the new configuration; the old one is still in place",
     )
     .at(file.display().to_string())
     .because(output.tail(MESSAGE_LINES).join(" | "))
-    .next("correct the load balancer's section of the cluster file"))
+    .next("correct the loadBalancer section of the cluster file"))
 }
 
-/// HAProxy would tell its journal only that it cannot listen, and not who does.
-fn free(paths: &Paths, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
+/// Reports which process holds a required port. HAProxy itself would log only that it cannot bind.
+fn check_ports_free(paths: &Paths, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
     let holder = listeners::holders(paths);
     let listens = order.frontends.iter().map(|frontend| frontend.port);
     let taken = listens.chain([order.stats_port]).filter_map(|port| {
@@ -93,13 +93,13 @@ fn free(paths: &Paths, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
     }
     Err(Problem::new("port-in-use", taken.join(", "))
         .at(UNIT)
-        .because("another service runs on this machine")
+        .because("another service is running on this machine")
         .next("stop and disable it, or choose another port in the cluster file"))
 }
 
-/// Servers that are to go get no new connection from here on, before their machines are touched; those that they have may end by
-/// themselves. Best effort: without a running process there is nothing to take them out of.
-async fn take_out_retired(context: &Context, order: &ConfigureLoadBalancer) {
+/// Drains the servers that are being removed, before their machines are changed. They get no new connections, and existing ones may
+/// finish. This is best effort, because HAProxy may not be running.
+async fn drain_removed_servers(context: &Context, order: &ConfigureLoadBalancer) {
     let Ok(rows) = socket::stats(&context.paths).await else {
         return;
     };
@@ -107,12 +107,12 @@ async fn take_out_retired(context: &Context, order: &ConfigureLoadBalancer) {
         context.say(format!("taking {server} out of {proxy}"));
         let command = format!("set server {proxy}/{server} state drain");
         if let Err(problem) = socket::ask(&context.paths, &command).await {
-            tracing::warn!(%problem, "a server stays in until the reload");
+            tracing::warn!(%problem, "cannot drain a server; it stays in the backend until the reload");
         }
     }
 }
 
-/// Has the file taken over, and waits until the process that answers serves what it says.
+/// Starts or reloads HAProxy, and waits until the new process serves the new configuration.
 async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
     let paths = &context.paths;
     let old = socket::process(paths).await.ok();
@@ -132,8 +132,8 @@ async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<()
         if new.is_some() && new != old && serves(paths, order).await {
             return Ok(());
         }
-        if since.elapsed() > TAKES_OVER_WITHIN || context.time_left() < POLL {
-            return Err(not_taken_over().await);
+        if since.elapsed() > ACTIVATION_TIMEOUT || context.time_left() < POLL {
+            return Err(activation_failed().await);
         }
         tokio::time::sleep(POLL).await;
     }
@@ -146,7 +146,7 @@ async fn serves(paths: &Paths, order: &ConfigureLoadBalancer) -> bool {
         .is_ok_and(|rows| diff::serves_exactly(&rows, order))
 }
 
-/// The old file again, so that HAProxy comes back with it after a reboot; the old process has never stopped.
+/// Restores the old file, so that HAProxy uses it after a reboot. The old process is still running.
 async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
     let restored = match present {
         Some(bytes) => Series::Rotated.put_back(file, bytes, 0o644),
@@ -158,17 +158,17 @@ async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
         Err(problem) => Err(problem),
     };
     for problem in [restored.err(), reloaded.err()].into_iter().flatten() {
-        context.say(format!("the old configuration is not back: {problem}"));
+        context.say(format!("cannot restore the old configuration: {problem}"));
     }
 }
 
-async fn not_taken_over() -> Problem {
+async fn activation_failed() -> Problem {
     let log = logs::unit_tail(UNIT, 8).await;
     Problem::new(
         "load-balancer-not-taken-over",
-        "HAProxy does not run with the new configuration; the old one is back",
+        "HAProxy did not load the new configuration; the old one was restored",
     )
     .at(UNIT)
     .because(log.join("\n"))
-    .next("quorate logs NODE haproxy; a port that something else uses is the usual reason")
+    .next("quorate logs NODE haproxy; the usual cause is a port that another process uses")
 }

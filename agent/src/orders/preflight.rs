@@ -1,5 +1,5 @@
-//! Order preflight: everything that would keep this node from its role, found at once. Changes nothing.
-//! Each check is a file: it observes, and a pure function judges what was seen. Names are kubeadm's where it has the check.
+//! Finds, in one pass and without changing the host, everything that would keep this node from its role.
+//! Each module observes the host and judges the result in a pure function. Checks that kubeadm also has use kubeadm's names.
 
 mod clock;
 pub mod disk;
@@ -47,7 +47,7 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
     Ok(outcome)
 }
 
-/// Order try ports: what only a member can see of a newcomer.
+/// Checks from an existing member that a joining node's ports are reachable.
 pub async fn try_ports(action: &TryPorts) -> Outcome {
     let mut outcome = Outcome::done();
     outcome.result.findings = reachability::check(&action.ports).await;

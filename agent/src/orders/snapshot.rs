@@ -16,11 +16,11 @@ use quorate_proto::v1::{Problem, SnapshotInfo, TakeSnapshot};
 use std::path::Path;
 use std::time::Duration;
 
-/// One answer of the member on this machine; a snapshot's first piece waits for etcd to open its database.
-const CALL_WITHIN: Duration = Duration::from_secs(30);
-/// Left free beside the snapshot: etcd stops on a full disk, and on many machines its data is on the same one.
+/// The timeout for one call to the local member. The first chunk of a snapshot waits for etcd to open its database.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Space that must stay free after the snapshot. etcd's data is often on the same disk, and etcd stops when that is full.
 const RESERVE_BYTES: u64 = 1024 * 1024 * 1024;
-/// The coordinator asks for fewer; bounds what a mistake may cost.
+/// The coordinator requests fewer. This limits the disk space that a mistake can use.
 const MAX_KEPT: usize = 100;
 
 pub async fn run(context: &Context, order: &TakeSnapshot) -> Done {
@@ -42,31 +42,31 @@ async fn take(
     access: &EtcdAccess,
     order: &TakeSnapshot,
 ) -> Result<SnapshotInfo, Problem> {
-    // Both become names of files.
+    // The snapshot ID and the cluster ID become file names.
     let kept = usize::try_from(order.keep).unwrap_or(MAX_KEPT);
     if !is_order_id(&order.snapshot) || !is_cluster_id(cluster) || !(1..=MAX_KEPT).contains(&kept) {
         return Err(Problem::new(
             "order-malformed",
-            "the order names no proper snapshot, cluster or number to keep",
+            "the order has an invalid snapshot ID, cluster ID or retention count",
         )
-        .next("install the same version of both packages"));
+        .next("install the same version of the coordinator and the agent"));
     }
-    let shelf = Shelf::open(paths, cluster)?;
-    if let Some(present) = shelf.get(&order.snapshot) {
-        shelf.prune(kept)?;
+    let store = Shelf::open(paths, cluster)?;
+    if let Some(present) = store.get(&order.snapshot) {
+        store.prune(kept)?;
         return Ok(present);
     }
-    let client = EtcdClient::new(access, CALL_WITHIN);
+    let client = EtcdClient::new(access, CALL_TIMEOUT);
     let status = client.status().await?;
     if status.is_learner {
         return Err(Problem::new(
             "member-is-learner",
-            "a learner may be behind: snapshots are of voters",
+            "cannot take a snapshot of this member: it is a learner, and its data may be outdated",
         ));
     }
     let size = u64::try_from(status.db_size).unwrap_or_default();
     check_space(&paths.snapshots(), size)?;
-    let saved = stream::save(&client, &shelf.part()).await?;
+    let saved = stream::save(&client, &store.part()).await?;
     let header = status.header.unwrap_or_default();
     let info = SnapshotInfo {
         id: order.snapshot.clone(),
@@ -77,8 +77,8 @@ async fn take(
         etcd_version: status.version,
         place: String::new(),
     };
-    let info = shelf.put(info)?;
-    shelf.prune(kept)?;
+    let info = store.put(info)?;
+    store.prune(kept)?;
     Ok(info)
 }
 
@@ -103,9 +103,9 @@ fn judge_space(free: u64, size: u64) -> Result<(), Problem> {
     }
     Err(Problem::new(
         "little-space",
-        format!("a snapshot of {size} bytes needs {needed} bytes free, and {free} are"),
+        format!("a snapshot of {size} bytes needs {needed} bytes of free space, but only {free} are available"),
     )
-    .because("the disk fills up; a snapshot may not be what stops etcd")
+    .because("the snapshot could fill the disk, which would stop etcd")
     .next("free space or enlarge the disk"))
 }
 

@@ -1,5 +1,5 @@
-//! Asks storage that has a quorum of its own whether a node may go: by the operator's own program, or Ceph through Rook's toolbox.
-//! By argument lists alone; there is no shell in between.
+//! Checks whether replicated storage can tolerate stopping a node, using the operator's command or Ceph's tools in Rook's toolbox.
+//! Commands are run from argument lists, without a shell.
 
 pub(crate) mod ceph;
 
@@ -10,9 +10,9 @@ use quorate_proto::v1::check_storage::By;
 use quorate_proto::v1::{CheckStorage, Problem};
 use std::time::Duration;
 
-/// The code that tells a no from no answer.
+/// The problem code that distinguishes a refusal from a check that could not run.
 pub const NO: &str = "storage-unhealthy";
-/// Lines of what it said that are worth showing.
+/// How many lines of the command's output an error shows.
 const LINES: usize = 4;
 
 pub async fn run(context: &Context, order: &CheckStorage) -> Done {
@@ -30,16 +30,19 @@ pub async fn run(context: &Context, order: &CheckStorage) -> Done {
             ceph::ask(&order.node, toolbox).await?;
         }
         None => {
-            return Err(malformed("the order names nobody who could be asked"));
+            return Err(malformed("the order specifies no storage check"));
         }
     }
     Ok(Outcome::done())
 }
 
-/// Which node it is about, it finds in its environment; empty: the whole cluster is to stop.
+/// The command finds the node's name in `QUORATE_NODE`. An empty name means that the whole cluster will stop.
 async fn ask(order: &CheckStorage, words: &[String], within: Duration) -> Result<(), Problem> {
     let Some((program, arguments)) = words.split_first() else {
-        return Err(Problem::new("order-malformed", "the command is empty"));
+        return Err(Problem::new(
+            "order-malformed",
+            "the storage check command is empty",
+        ));
     };
     let output = Tool::new(program)
         .args(arguments)
@@ -49,19 +52,19 @@ async fn ask(order: &CheckStorage, words: &[String], within: Duration) -> Result
         .await?;
     match output.success() {
         true => Ok(()),
-        false => Err(no(&said(&output)).at(program.clone())),
+        false => Err(unhealthy(&describe_exit(&output)).at(program.clone())),
     }
 }
 
-fn no(why: &str) -> Problem {
+fn unhealthy(why: &str) -> Problem {
     Problem::new(NO, why)
 }
 
-fn said(output: &Output) -> String {
+fn describe_exit(output: &Output) -> String {
     let lines = output.tail(LINES).join(" | ");
     match lines.trim() {
-        "" => format!("it ended with {} and said nothing", output.code),
-        said => format!("it ended with {}: {said}", output.code),
+        "" => format!("the command exited with code {} and no output", output.code),
+        summary => format!("the command exited with code {}: {summary}", output.code),
     }
 }
 
@@ -77,18 +80,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn its_exit_code_is_the_answer_and_its_words_the_reason() {
+    async fn the_exit_code_is_the_result_and_the_output_is_the_reason() {
         let words = |line: &[&str]| line.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
         let within = Duration::from_secs(10);
         let line = words(&["/usr/bin/test", "1", "=", "1"]);
         let yes = ask(&order("n3"), &line, within).await;
         assert_eq!(yes.map_err(|it| it.code), Ok(()));
         let script = r#"echo "$QUORATE_NODE: $0"; exit 7"#;
-        // One word stays one word.
+        // An argument is passed on without being split or interpreted.
         let line = words(&["/bin/sh", "-c", script, "2 of 3; rm -rf"]);
         let problem = ask(&order("n3"), &line, within).await.expect_err("a no");
         assert_eq!(problem.code, NO);
-        assert_eq!(problem.what, "it ended with 7: n3: 2 of 3; rm -rf");
+        assert_eq!(
+            problem.what,
+            "the command exited with code 7: n3: 2 of 3; rm -rf"
+        );
         let missing = ask(&order("n3"), &words(&["/nonexistent/ceph"]), within).await;
         assert_ne!(missing.expect_err("no answer").code, NO);
         let slow = words(&["/bin/sleep", "30"]);

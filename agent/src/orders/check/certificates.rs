@@ -1,4 +1,4 @@
-//! Certificates on this node's disk that end soon.
+//! Checks the expiry of the certificates on this node's disk.
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::files;
@@ -10,52 +10,52 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Time enough to renew by hand what does not renew itself.
-const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-/// Folders below the first: pki/etcd.
+/// Leaves enough time to renew certificates by hand.
+const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// Directory levels to search, which covers subdirectories such as pki/etcd.
 const DEPTH: usize = 3;
-/// Certificates lie bare in these.
+/// Directories with certificate files.
 const FOLDERS: [&str; 2] = ["/etc/kubernetes/pki", "/etc/quorate/etcd/pki"];
 const KUBELET: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
-/// And inside these kubeconfigs.
+/// Kubeconfigs with an embedded client certificate.
 const KUBECONFIGS: [&str; 4] = ["admin", "super-admin", "controller-manager", "scheduler"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Certificate {
-    place: String,
-    /// The first end of the file's chain, or why it cannot be read.
-    end: Result<SystemTime, String>,
+    location: String,
+    /// The earliest expiry in the file's chain, or why the file cannot be read.
+    expiry: Result<SystemTime, String>,
 }
 
 pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
     let mut certificates = Vec::new();
     for folder in FOLDERS {
-        for file in below(&paths.at(folder), DEPTH) {
-            certificates.push(of_file(&file));
+        for file in certificate_files(&paths.at(folder), DEPTH) {
+            certificates.push(read_certificate(&file));
         }
     }
     let kubelet = paths.at(KUBELET);
     if kubelet.exists() {
-        certificates.push(of_file(&kubelet));
+        certificates.push(read_certificate(&kubelet));
     }
     for name in KUBECONFIGS {
         let file = paths.kubernetes().join(format!("{name}.conf"));
         if file.exists() {
-            certificates.push(of_kubeconfig(&file));
+            certificates.push(read_kubeconfig(&file));
         }
     }
     judge(&certificates, now)
 }
 
-/// Files named as certificates, in order.
-fn below(folder: &Path, depth: usize) -> Vec<PathBuf> {
+/// Returns the sorted paths of the `.crt` files below `folder`.
+fn certificate_files(folder: &Path, depth: usize) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
     };
     let mut files = Vec::new();
     for path in entries.flatten().map(|entry| entry.path()) {
         if path.is_dir() && depth > 1 {
-            files.extend(below(&path, depth - 1));
+            files.extend(certificate_files(&path, depth - 1));
         } else if path.extension().is_some_and(|ending| ending == "crt") && !is_hidden(&path) {
             files.push(path);
         }
@@ -64,35 +64,37 @@ fn below(folder: &Path, depth: usize) -> Vec<PathBuf> {
     files
 }
 
-/// One that waits to take its place is not in use.
+/// Hidden files are staged certificates that are not in use yet.
 fn is_hidden(path: &Path) -> bool {
     path.file_name()
         .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-fn of_file(path: &Path) -> Certificate {
-    let end = files::read_text(path)
+fn read_certificate(path: &Path) -> Certificate {
+    let expiry = files::read_text(path)
         .map_err(|problem| problem.what)
-        .and_then(|text| first_end(&text));
-    let place = path.display().to_string();
-    Certificate { place, end }
+        .and_then(|text| earliest_expiry(&text));
+    let location = path.display().to_string();
+    Certificate { location, expiry }
 }
 
-fn of_kubeconfig(path: &Path) -> Certificate {
-    let end = crate::kube::kubeconfig::Kubeconfig::read(path)
+fn read_kubeconfig(path: &Path) -> Certificate {
+    let expiry = crate::kube::kubeconfig::Kubeconfig::read(path)
         .map_err(|problem| problem.what)
-        .and_then(|kubeconfig| first_end(&kubeconfig.certificate_pem));
-    let place = path.display().to_string();
-    Certificate { place, end }
+        .and_then(|kubeconfig| earliest_expiry(&kubeconfig.certificate_pem));
+    let location = path.display().to_string();
+    Certificate { location, expiry }
 }
 
-fn first_end(pem: &str) -> Result<SystemTime, String> {
+fn earliest_expiry(pem: &str) -> Result<SystemTime, String> {
     let chain = inspect_pem(pem).map_err(|error| error.to_string())?;
-    let ends = chain.iter().map(|certificate| certificate.not_after);
-    ends.min().ok_or_else(|| "no certificate in it".to_owned())
+    let expiries = chain.iter().map(|certificate| certificate.not_after);
+    expiries
+        .min()
+        .ok_or_else(|| "the file contains no certificate".to_owned())
 }
 
-/// One line for all that are good, one for each that is not.
+/// Returns one finding for all valid certificates, and one for each certificate with a problem.
 fn judge(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
     let mut findings: Vec<Finding> = certificates
         .iter()
@@ -101,7 +103,7 @@ fn judge(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
     let good = certificates.len() - findings.len();
     let first = certificates
         .iter()
-        .filter_map(|one| one.end.as_ref().ok())
+        .filter_map(|one| one.expiry.as_ref().ok())
         .min();
     if let (true, Some(first)) = (good > 0, first) {
         let left = first
@@ -111,7 +113,7 @@ fn judge(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
             0,
             ok(
                 "Certificates",
-                format!("{good} are good; the first of all ends in {left} days"),
+                format!("{good} valid; the earliest expiry is in {left} days"),
             ),
         );
     }
@@ -119,15 +121,15 @@ fn judge(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
 }
 
 fn judge_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
-    let file = certificate.place.rsplit('/').next().unwrap_or_default();
+    let file = certificate.location.rsplit('/').next().unwrap_or_default();
     let name = format!("Certificate-{file}");
     let problem = |what: String| {
         Problem::new("certificate", what)
-            .at(certificate.place.clone())
-            .next("quorate certificates names what to do about each")
+            .at(certificate.location.clone())
+            .next("quorate certificates shows how to renew each certificate")
     };
-    let end = match &certificate.end {
-        Ok(end) => end,
+    let expiry = match &certificate.expiry {
+        Ok(expiry) => expiry,
         Err(reason) => {
             return Some(warning(
                 name,
@@ -135,19 +137,20 @@ fn judge_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
             ));
         }
     };
-    match end.duration_since(now) {
-        Ok(left) if left >= SOON => None,
+    match expiry.duration_since(now) {
+        Ok(left) if left >= EXPIRY_WARNING => None,
         Ok(left) => {
             let days = left.as_secs() / DAY.as_secs();
             Some(warning(
                 name,
-                problem(format!("{file} ends in {days} days")).because("nothing has renewed it"),
+                problem(format!("{file} expires in {days} days"))
+                    .because("it has not been renewed"),
             ))
         }
         Err(_) => Some(fatal(
             name,
-            problem(format!("{file} has ended"))
-                .because("nothing has renewed it, or this clock is wrong"),
+            problem(format!("{file} has expired"))
+                .because("it has not been renewed, or this node's clock is wrong"),
         )),
     }
 }
@@ -159,22 +162,22 @@ mod tests {
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
-    fn thirty_days_ahead_is_soon() {
+    fn expiry_within_thirty_days_is_a_warning() {
         let now = SystemTime::UNIX_EPOCH + 20_000 * DAY;
-        let of = |end| Certificate {
-            place: "/pki/apiserver.crt".into(),
-            end,
+        let of = |expiry| Certificate {
+            location: "/pki/apiserver.crt".into(),
+            expiry,
         };
-        for (end, expected) in [
+        for (expiry, expected) in [
             (Ok(now + 365 * DAY), vec![Good]),
             (Ok(now + 30 * DAY), vec![Good]),
             (Ok(now + 29 * DAY), vec![Warning]),
             (Ok(now - DAY), vec![Fatal]),
             (Err("not PEM".to_owned()), vec![Warning]),
         ] {
-            let findings = judge(&[of(end.clone())], now);
+            let findings = judge(&[of(expiry.clone())], now);
             let severities: Vec<_> = findings.iter().map(Finding::severity).collect();
-            assert_eq!(severities, expected, "{end:?}");
+            assert_eq!(severities, expected, "{expiry:?}");
             for finding in findings.iter().filter(|one| one.severity() != Good) {
                 let problem = finding.problem.clone().expect("problem");
                 let explained = !problem.cause.is_empty() && !problem.next.is_empty();
@@ -185,7 +188,7 @@ mod tests {
         let mixed = judge(&[of(Ok(now + 90 * DAY)), of(Ok(now + DAY))], now);
         assert_eq!(mixed.len(), 2);
         let what = mixed[0].problem.clone().expect("problem").what;
-        assert_eq!(what, "1 are good; the first of all ends in 1 days");
+        assert_eq!(what, "1 valid; the earliest expiry is in 1 days");
     }
 
     #[test]

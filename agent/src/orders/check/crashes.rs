@@ -6,8 +6,8 @@ use crate::kubeadm::crash_loop;
 use quorate_proto::v1::{Finding, Severity};
 use std::time::Duration;
 
-/// The other checks are still wanted if containerd or the journal does not answer.
-const LIMIT: Duration = Duration::from_secs(8);
+/// The other checks must still be reported if containerd or the journal hangs.
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> {
     let of_pod = async |name: &str, pod: &str| {
@@ -27,10 +27,10 @@ pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> 
         );
         <[_; 5]>::from(found).into_iter().flatten().collect()
     };
-    tokio::time::timeout(LIMIT, all).await.unwrap_or_default()
+    tokio::time::timeout(TIMEOUT, all).await.unwrap_or_default()
 }
 
-/// A cause replaces the failed finding of the same name, which knows only the symptom.
+/// Replaces each failed finding, which reports only the symptom, with the cause of the same name.
 pub fn add(findings: &mut Vec<Finding>, causes: Vec<Finding>) {
     for cause in causes {
         match findings.iter_mut().find(|it| it.name == cause.name) {

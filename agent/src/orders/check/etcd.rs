@@ -1,4 +1,4 @@
-//! The local etcd member, by its own view.
+//! Checks the local etcd member's health, alarms and database size.
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::files;
@@ -7,12 +7,12 @@ use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
 use quorate_proto::v1::{EtcdView, Finding, Problem};
 
-/// Of the quota, where to act: at the whole of it etcd takes no more writes.
+/// Warn at this share of the quota. etcd rejects writes once it reaches the quota.
 const FULL_PERCENT: u64 = 80;
-/// Where more of the file is empty than used, defragmenting gives it back; below this size it is not worth it.
+/// Smaller databases are not worth defragmenting, even if more than half of the file is unused.
 const WORTH_DEFRAGMENTING: u64 = 512 * 1024 * 1024;
-/// A healthy member applies what is agreed within milliseconds.
-const LAG: u64 = 5000;
+/// A healthy member applies committed entries within milliseconds.
+const MAX_APPLY_LAG: u64 = 5000;
 
 pub fn judge(view: &EtcdView) -> Vec<Finding> {
     let mut findings = vec![judge_member(view)];
@@ -23,7 +23,7 @@ pub fn judge(view: &EtcdView) -> Vec<Finding> {
     findings
 }
 
-/// Of a control plane; none while its pod is put aside.
+/// Checks that etcd's static pod has the data guard. Returns `None` while the manifest is moved aside.
 pub fn judge_pod(paths: &Paths) -> Option<Finding> {
     const NAME: &str = "EtcdData";
     let file = Layout::of(paths).etcd_manifest();
@@ -31,13 +31,15 @@ pub fn judge_pod(paths: &Paths) -> Option<Finding> {
     if etcd_data_guard::is_kept(&String::from_utf8_lossy(&manifest)) {
         return Some(ok(NAME, "etcd does not start without its data"));
     }
-    let what = "should its data be lost, etcd would start without it, and could ruin the cluster";
+    let what = "etcd would start even if its data were lost, which could corrupt the cluster";
     Some(warning(
         NAME,
         Problem::new("etcd-data-unguarded", what)
             .at(file.display().to_string())
-            .because("`kubeadm upgrade` has written the file anew, or the cluster file has patches of its own")
-            .next("on this node, while all other members serve: quorate-agent guard-etcd"),
+            .because(
+                "`kubeadm upgrade` rewrote the manifest, or the cluster file has its own patches",
+            )
+            .next("on this node, while all other members are healthy: quorate-agent guard-etcd"),
     ))
 }
 
@@ -45,8 +47,8 @@ fn judge_member(view: &EtcdView) -> Finding {
     const NAME: &str = "EtcdMember";
     if !view.running {
         let problem = view.problem.clone().unwrap_or_else(|| {
-            Problem::new("etcd-down", "etcd does not answer on this node")
-                .because("it does not run, or is about to start")
+            Problem::new("etcd-down", "etcd is not responding on this node")
+                .because("etcd is stopped or still starting")
                 .next("quorate logs NODE etcd")
         });
         return fatal(NAME, problem);
@@ -60,31 +62,31 @@ fn judge_member(view: &EtcdView) -> Finding {
     if view.learner {
         return warning(
             NAME,
-            problem("this member is still a learner: it does not count for the quorum".into())
-                .because("its join is under way, or was given up halfway")
-                .next("quorate status shows what the cluster waits for"),
+            problem("this member is still a learner and does not count toward the quorum".into())
+                .because("its join is in progress or was abandoned")
+                .next("quorate status shows what the cluster is waiting for"),
         );
     }
     if !view.linearizable {
         return fatal(
             NAME,
             problem(
-                "etcd cannot confirm its reads: it is cut off from a majority of the members"
+                "etcd cannot serve linearizable reads: it cannot reach a majority of the members"
                     .into(),
             )
-            .because("members are down or a network between them is broken")
+            .because("members are down or the network between them is partitioned")
             .next("check the other members and TCP port 2380 between them"),
         );
     }
     let lag = view.raft_index.saturating_sub(view.applied_index);
-    if lag > LAG {
+    if lag > MAX_APPLY_LAG {
         return warning(
             NAME,
             problem(format!(
-                "etcd is {lag} entries behind in applying what was agreed"
+                "etcd is {lag} entries behind in applying the committed log"
             ))
-            .because("its disk or processor is too slow")
-            .next("compare EtcdDiskLatency of this node with the others'"),
+            .because("its disk or CPU is too slow")
+            .next("compare EtcdDiskLatency on this node with the other members"),
         );
     }
     let role = match view.leader == view.member_id {
@@ -106,8 +108,8 @@ fn judge_alarms(view: &EtcdView) -> Finding {
     if !view.alarms_known && !view.learner {
         return warning(
             NAME,
-            Problem::new("etcd-alarms-unknown", "etcd does not tell its alarms")
-                .because("it is busy, or cut off from the other members")
+            Problem::new("etcd-alarms-unknown", "cannot list etcd's alarms")
+                .because("etcd is overloaded or cannot reach the other members")
                 .next("quorate logs NODE etcd"),
         );
     }
@@ -145,20 +147,20 @@ fn judge_size(view: &EtcdView) -> Finding {
         mebibytes(view.db_quota),
         mebibytes(view.db_size_in_use)
     );
-    let hollow = view.db_size >= WORTH_DEFRAGMENTING && view.db_size_in_use < view.db_size / 2;
-    if percent < FULL_PERCENT && !hollow {
+    let fragmented = view.db_size >= WORTH_DEFRAGMENTING && view.db_size_in_use < view.db_size / 2;
+    if percent < FULL_PERCENT && !fragmented {
         return ok(NAME, seen);
     }
     let problem = Problem::new("etcd-database", format!("etcd's database is large: {seen}"));
     warning(
         NAME,
-        match hollow {
+        match fragmented {
             true => problem
-                .because("much of the file is left from deleted data")
-                .next("`etcdctl defrag` on one member after the other"),
+                .because("more than half of the file is unused space left by deleted data")
+                .next("run `etcdctl defrag` on one member at a time"),
             false => problem
-                .because("at its quota etcd takes no more writes")
-                .next("find what writes so much, or raise quota-backend-bytes"),
+                .because("etcd rejects writes once the database reaches its quota")
+                .next("find the client that writes this much data, or raise quota-backend-bytes"),
         },
     )
 }
@@ -171,10 +173,10 @@ mod tests {
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
-    fn a_pod_that_would_start_without_its_data() {
+    fn a_manifest_without_the_data_guard_is_a_warning() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        assert_eq!(judge_pod(&paths), None, "it was put aside");
+        assert_eq!(judge_pod(&paths), None, "the manifest was moved aside");
         let file = Layout::of(&paths).etcd_manifest();
         files::write_atomic(&file, SAMPLE.as_bytes(), 0o600).unwrap();
         let severity = || judge_pod(&paths).map(|it| it.severity());
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn each_view_has_its_findings() {
+    fn each_etcd_state_has_the_expected_severities() {
         let problem = Some(Problem::new("etcd-no-leader", "no leader"));
         let alarm = EtcdAlarm {
             member_id: 2,
@@ -271,7 +273,7 @@ mod tests {
                 vec![Good, Good, Warning],
             ),
             (
-                "hollow",
+                "fragmented",
                 EtcdView {
                     db_size: 600 * 1024 * 1024,
                     ..healthy()

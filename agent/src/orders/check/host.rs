@@ -1,4 +1,4 @@
-//! The machine under the cluster: clock, disks, and what the installation set up.
+//! Checks the host: clock, disks, and the settings made during installation.
 
 use crate::containerd::host_config;
 use crate::context::Context;
@@ -15,16 +15,16 @@ use crate::state::markers;
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
 use std::time::Duration;
 
-/// The bus answers at once, or its daemon has to be started first.
-const ANSWER: Duration = Duration::from_secs(10);
+/// Leaves time for D-Bus to start systemd-timedated.
+const TIMEDATECTL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn clock() -> Finding {
-    let asked = Tool::new("timedatectl")
+    let output = Tool::new("timedatectl")
         .args(["show", "--property", "NTPSynchronized", "--value"])
-        .timeout(ANSWER)
+        .timeout(TIMEDATECTL_TIMEOUT)
         .ok()
         .await;
-    judge_clock(asked.map(|output| output.stdout.trim().to_owned()))
+    judge_clock(output.map(|output| output.stdout.trim().to_owned()))
 }
 
 fn judge_clock(answer: Result<String, Problem>) -> Finding {
@@ -35,14 +35,14 @@ fn judge_clock(answer: Result<String, Problem>) -> Finding {
         Ok(_) => warning(
             NAME,
             Problem::new("clock-unsynchronized", "the clock is not synchronized")
-                .because("no time service runs, or it reaches no server")
+                .because("no time service is running, or it cannot reach a time server")
                 .next(next),
         ),
         Err(problem) => warning(
             NAME,
             Problem::new(
                 "clock-unknown",
-                "systemd does not tell whether the clock is synchronized",
+                "timedatectl cannot report whether the clock is synchronized",
             )
             .because(problem.what.clone())
             .next(next),
@@ -50,7 +50,7 @@ fn judge_clock(answer: Result<String, Problem>) -> Finding {
     }
 }
 
-/// etcd's disk, measured by writing; where images lie, by its free space.
+/// Measures the write latency of etcd's disk, and the free space for images or, without containerd, for etcd's data.
 pub async fn disks(
     context: &Context,
     documents: &Documents,
@@ -72,7 +72,7 @@ pub async fn disks(
     findings
 }
 
-/// Drift in what the installation set up for the kubelet.
+/// Checks the kubelet's host settings for drift since the installation.
 pub async fn installed(
     context: &Context,
     cluster: &ClusterConfig,
@@ -84,7 +84,7 @@ pub async fn installed(
     findings
 }
 
-/// One finding for each module or setting that differs, under the name that preflight has for it.
+/// Returns a finding for each module or sysctl that has drifted, under the name of its preflight check.
 fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
     const NEXT: &str = "on the node: quorate-agent prepare-host";
     let mut findings = Vec::new();
@@ -126,7 +126,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
     findings
 }
 
-/// If images are gone, the node's mark says so, and the next apply imports them again.
+/// If images are missing, changes the images marker so that the next apply imports them again.
 async fn imported_images(paths: &Paths) -> Option<Finding> {
     const NAME: &str = "Images";
     let lost = images::lost(paths).await?;

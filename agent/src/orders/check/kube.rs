@@ -1,12 +1,12 @@
-//! This node's part of Kubernetes: its API server, its kubelet, and what the cluster says of it.
+//! Checks this node's kubelet, API server and Node object.
 
 use crate::findings::{fatal, ok, warning};
 use quorate_proto::v1::{Finding, KubeView, Problem};
 
-/// `member`: whether an API server runs here.
-pub fn judge(view: &KubeView, node: &str, member: bool) -> Vec<Finding> {
+/// `control_plane`: whether this node runs an API server.
+pub fn judge(view: &KubeView, node: &str, control_plane: bool) -> Vec<Finding> {
     let mut findings = vec![judge_kubelet(view)];
-    if member {
+    if control_plane {
         findings.push(judge_api(view));
         findings.extend(judge_node(view, node));
     }
@@ -20,13 +20,10 @@ fn judge_kubelet(view: &KubeView) -> Finding {
     }
     fatal(
         NAME,
-        Problem::new(
-            "kubelet-unhealthy",
-            "the kubelet does not say that it is healthy",
-        )
-        .at("http://127.0.0.1:10248/healthz")
-        .because("it is down, or cannot reach containerd or the API server")
-        .next("quorate logs NODE kubelet"),
+        Problem::new("kubelet-unhealthy", "the kubelet's health check failed")
+            .at("http://127.0.0.1:10248/healthz")
+            .because("it is down, or cannot reach containerd or the API server")
+            .next("quorate logs NODE kubelet"),
     )
 }
 
@@ -36,10 +33,10 @@ fn judge_api(view: &KubeView) -> Finding {
         return ok(NAME, format!("ready, {}", view.api_version));
     }
     let problem = view.api_problem.clone().unwrap_or_else(|| {
-        Problem::new("api-not-ready", "the API server of this node is not ready")
+        Problem::new("api-not-ready", "kube-apiserver on this node is not ready")
     });
     let problem = match problem.cause.is_empty() {
-        true => problem.because("it is starting, is stopped, or waits for etcd"),
+        true => problem.because("it is starting, stopped, or waiting for etcd"),
         false => problem,
     };
     let problem = match problem.next.is_empty() {
@@ -58,25 +55,25 @@ fn judge_node(view: &KubeView, name: &str) -> Option<Finding> {
     Some(match view.nodes.iter().find(|node| node.name == name) {
         None => fatal(
             NAME,
-            problem(format!("the cluster has no node {name}"))
+            problem(format!("the Node object {name} does not exist"))
                 .because("it was deleted, or the kubelet registered under another name")
-                .next("restart the kubelet: it registers again"),
+                .next("restart the kubelet so that it registers again"),
         ),
         Some(node) if !node.ready => fatal(
             NAME,
             problem(format!(
-                "the cluster says that this node is not ready: {}",
+                "Kubernetes reports this node as not ready: {}",
                 node.reason
             ))
-            .because("no pod network, or the kubelet does not report")
+            .because("the pod network is not ready, or the kubelet is not posting its status")
             .next(format!("kubectl describe node {name}")),
         ),
         Some(node) if node.unschedulable => warning(
             NAME,
-            problem("this node takes no new pods: it is cordoned".into())
+            problem("this node is cordoned and accepts no new pods".into())
                 .because("it was drained or cordoned, and has not been uncordoned")
                 .next(format!(
-                    "kubectl uncordon {name}, when the work on it is done"
+                    "kubectl uncordon {name}, once its maintenance is finished"
                 )),
         ),
         Some(node) => ok(NAME, format!("ready, kubelet {}", node.kubelet_version)),
@@ -109,8 +106,8 @@ mod tests {
     }
 
     #[test]
-    fn a_members_view() {
-        let silent = KubeView {
+    fn each_control_plane_state_has_the_expected_severities() {
+        let api_down = KubeView {
             nodes_known: false,
             api_ready: false,
             ..view(node(true, false))
@@ -124,7 +121,7 @@ mod tests {
             (view(node(true, true)), vec![Good, Good, Warning]),
             (view(node(false, false)), vec![Good, Good, Fatal]),
             (view(other), vec![Good, Good, Fatal]),
-            (silent, vec![Good, Fatal]),
+            (api_down, vec![Good, Fatal]),
             (KubeView::default(), vec![Fatal, Fatal]),
         ];
         for (view, expected) in table {

@@ -13,14 +13,14 @@ pub fn judge(view: Option<&LoadBalancerView>) -> Vec<Finding> {
                 "load-balancer-unknown",
                 "the state of the load balancer is not known",
             )
-            .because("its agent has not looked at it yet")
+            .because("the agent has not observed it yet")
             .next("quorate logs NODE haproxy"),
         )];
     };
     if !view.running {
         let problem = view.problem.clone().unwrap_or_else(|| {
-            Problem::new("load-balancer-down", "the load balancer does not run")
-                .because("it was stopped, or ended by itself")
+            Problem::new("load-balancer-down", "the load balancer is not running")
+                .because("HAProxy was stopped or has exited")
                 .next("quorate logs NODE haproxy")
         });
         return vec![fatal(NAME, problem)];
@@ -68,12 +68,12 @@ fn judge_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
     if down.len() == all {
         fatal(
             name,
-            problem.next("nothing is served through this load balancer: check the servers first"),
+            problem.next("check the servers first; this frontend cannot serve any traffic"),
         )
     } else {
         warning(
             name,
-            problem.next("check these servers; the others carry the load meanwhile"),
+            problem.next("check these servers; the others handle the traffic in the meantime"),
         )
     }
 }
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frontend_is_as_good_as_its_servers() {
+    fn frontend_severity_depends_on_how_many_servers_are_down() {
         let running = |states: &[(&str, bool)]| LoadBalancerView {
             running: true,
             backends: backends(states),

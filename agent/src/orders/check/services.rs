@@ -1,10 +1,10 @@
-//! Whether the units that this node's marks call for are running.
+//! Checks that the systemd units that this node's markers require are running.
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::service;
 use quorate_proto::v1::{Distribution, Finding, Marks, Problem};
 
-/// What systemd says of a unit.
+/// A unit's state as reported by systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Unit {
     active: String,
@@ -14,7 +14,7 @@ struct Unit {
     enabled: bool,
 }
 
-/// `voter`: by etcd's member list, whatever the marks say.
+/// `voter`: whether etcd's member list has this node as a voter, regardless of the markers.
 pub async fn check(distribution: Distribution, marks: &Marks, voter: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for name in expected(distribution, marks, voter) {
@@ -66,14 +66,15 @@ fn judge(name: &str, unit: &Unit) -> Finding {
         let what = format!("{name} is {} ({})", unit.active, unit.sub);
         let cause = match unit.result.as_str() {
             "success" | "" => "it was stopped".to_owned(),
-            result => format!("it ended with {result}, after {} restarts", unit.restarts),
+            result => format!("it failed with {result} after {} restarts", unit.restarts),
         };
         return fatal(check, problem(what).because(cause));
     }
     if !unit.enabled {
-        let what = format!("{name} runs, but will not after a reboot: it is not enabled");
+        let what =
+            format!("{name} is running but not enabled, so it will not start after a reboot");
         let next = format!("systemctl enable {name}");
-        let cause = "somebody has disabled it";
+        let cause = "the unit was disabled";
         return warning(check, problem(what).because(cause).next(next));
     }
     match unit.restarts {
@@ -91,7 +92,7 @@ mod tests {
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
-    fn marks_call_for_units() {
+    fn markers_determine_the_expected_units() {
         let mark = || "sha256:0".to_owned();
         let installed = Marks {
             install: mark(),
@@ -129,11 +130,11 @@ mod tests {
             assert_eq!(seen, units, "{distribution:?}");
         }
         let voter = expected(Distribution::Etcd, &installed, true);
-        assert_eq!(voter, ["etcd"], "its join never ended");
+        assert_eq!(voter, ["etcd"], "a voter whose join is unfinished");
     }
 
     #[test]
-    fn a_unit_is_active_and_enabled() {
+    fn a_unit_must_be_active_and_enabled() {
         let unit = |active: &str, enabled| Unit {
             active: active.into(),
             result: "exit-code".into(),

@@ -1,4 +1,4 @@
-//! A client of the cluster as others are: through its endpoint. Each write is an object of its own, so that none hides another's loss.
+//! A test client that writes through the cluster's endpoint. Each write creates its own object, so every lost write can be detected.
 
 use crate::context::{self, Context, Distro};
 use crate::etcd::{EtcdAccess, EtcdClient};
@@ -12,12 +12,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Who waits longer has noticed. A write over a healthy cluster takes some milliseconds.
-const ANSWER: Duration = Duration::from_secs(1);
-/// For all of them at once, and for cleaning up.
-const ALL: Duration = Duration::from_secs(10);
-/// What is left after a crash goes by itself; longer than any drill.
-const KEPT: Duration = Duration::from_secs(15 * 60);
+/// A slower write counts as failed. A healthy cluster responds within milliseconds.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+/// For listing all writes, and for cleaning up.
+const BULK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Keys left by a crash expire after this time, which is longer than any drill.
+const LEASE_TTL: Duration = Duration::from_secs(15 * 60);
 const OBJECTS: &str = "/api/v1/namespaces/kube-system/configmaps";
 const LABEL: &str = "quorate.dev/drill";
 
@@ -31,42 +31,42 @@ pub enum Client {
     },
     Kubernetes {
         paths: Paths,
-        place: (String, u16),
+        address: (String, u16),
         api: Api,
         id: String,
     },
 }
 
 impl Client {
-    pub async fn open(context: &Context, place: &(String, u16)) -> Result<Self, Problem> {
+    pub async fn open(context: &Context, address: &(String, u16)) -> Result<Self, Problem> {
         let id = context.order.id.to_ascii_lowercase();
         match context.distro()? {
             Distro::Kubeadm => {
                 let paths = context.paths.clone();
-                let api = Api::through(&paths, &place.0, place.1)?;
+                let api = Api::through(&paths, &address.0, address.1)?;
                 let client = Client::Kubernetes {
                     paths,
-                    place: place.clone(),
+                    address: address.clone(),
                     api,
                     id,
                 };
-                // Of a drill that was killed.
+                // Remove what an interrupted drill left behind.
                 client.clean().await?;
                 Ok(client)
             }
             Distro::Etcd => {
                 let local = EtcdAccess::required(&context.paths)?;
-                Self::of_etcd(local, &endpoint::text(place), &id).await
+                Self::of_etcd(local, &endpoint::text(address), &id).await
             }
         }
     }
 
-    pub async fn of_etcd(local: EtcdAccess, place: &str, id: &str) -> Result<Self, Problem> {
-        let endpoint = local.at(&format!("https://{place}"));
-        let endpoint = endpoint.ok_or_else(|| malformed(&(place.to_owned(), 0)))?;
-        let lease = EtcdClient::new(&local, ALL).lease(KEPT).await;
+    pub async fn of_etcd(local: EtcdAccess, address: &str, id: &str) -> Result<Self, Problem> {
+        let endpoint = local.at(&format!("https://{address}"));
+        let endpoint = endpoint.ok_or_else(|| malformed(&(address.to_owned(), 0)))?;
+        let lease = EtcdClient::new(&local, BULK_TIMEOUT).lease(LEASE_TTL).await;
         Ok(Client::Etcd {
-            client: EtcdClient::new(&endpoint, ANSWER),
+            client: EtcdClient::new(&endpoint, WRITE_TIMEOUT),
             lease: lease?,
             prefix: format!("quorate/drill/{id}/"),
             local,
@@ -74,17 +74,20 @@ impl Client {
         })
     }
 
-    /// On a new connection after one that failed, as clients do.
+    /// Reconnects after a failed write, as real clients do.
     pub async fn write(&mut self, number: u32) -> Result<(), Problem> {
         let written = self.try_to_write(number).await;
         if written.is_err() {
             match self {
                 Client::Etcd {
                     client, endpoint, ..
-                } => *client = EtcdClient::new(endpoint, ANSWER),
+                } => *client = EtcdClient::new(endpoint, WRITE_TIMEOUT),
                 Client::Kubernetes {
-                    api, paths, place, ..
-                } => *api = Api::through(paths, &place.0, place.1)?,
+                    api,
+                    paths,
+                    address,
+                    ..
+                } => *api = Api::through(paths, &address.0, address.1)?,
             }
         }
         written
@@ -107,27 +110,27 @@ impl Client {
                     "kind": "ConfigMap",
                     "metadata": {"name": format!("{id}-{number}"), "labels": {LABEL: id}},
                 });
-                match timeout(ANSWER, api.create(OBJECTS, &object)).await {
+                match timeout(WRITE_TIMEOUT, api.create(OBJECTS, &object)).await {
                     Ok(written) => written.map(drop),
-                    Err(_) => Err(Problem::new("no-answer", "no answer within a second")),
+                    Err(_) => Err(Problem::new("no-answer", "no response within 1 s")),
                 }
             }
         }
     }
 
-    /// The numbers of all writes that are there, as a majority has them.
+    /// Returns the numbers of all stored writes, using a linearizable read.
     pub async fn written(&self) -> Result<BTreeSet<u32>, Problem> {
         let names: Vec<String> = match self {
             Client::Etcd {
                 endpoint, prefix, ..
             } => {
-                let keys = EtcdClient::new(endpoint, ALL).keys(prefix).await;
+                let keys = EtcdClient::new(endpoint, BULK_TIMEOUT).keys(prefix).await;
                 keys?
             }
             Client::Kubernetes {
-                paths, place, id, ..
+                paths, address, id, ..
             } => {
-                let mut api = Api::through(paths, &place.0, place.1)?;
+                let mut api = Api::through(paths, &address.0, address.1)?;
                 let path = format!("{OBJECTS}?labelSelector={LABEL}={id}");
                 let list = api.get(&path).await?.unwrap_or_default();
                 let items = array(&list["items"]).to_vec();
@@ -141,11 +144,11 @@ impl Client {
         Ok(names.iter().filter_map(number).collect())
     }
 
-    /// Nothing of this or of an earlier drill stays.
+    /// Removes the objects written by this and earlier drills.
     pub async fn clean(&self) -> Result<(), Problem> {
         match self {
             Client::Etcd { local, lease, .. } => {
-                let revoked = EtcdClient::new(local, ALL).revoke(*lease).await;
+                let revoked = EtcdClient::new(local, BULK_TIMEOUT).revoke(*lease).await;
                 revoked.map_err(|failure| failure.problem())
             }
             Client::Kubernetes { paths, .. } => {
@@ -156,6 +159,6 @@ impl Client {
     }
 }
 
-fn malformed(place: &(String, u16)) -> Problem {
-    context::malformed("the order names no endpoint to measure").at(endpoint::text(place))
+fn malformed(address: &(String, u16)) -> Problem {
+    context::malformed("the order names no endpoint to measure").at(endpoint::text(address))
 }

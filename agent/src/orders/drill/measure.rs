@@ -1,7 +1,7 @@
-//! Writes through the cluster's endpoint while a part of the cluster goes down and comes back, and checks what was acknowledged.
+//! Writes through the cluster's endpoint while a component goes down and recovers, then checks that no acknowledged write was lost.
 
 use super::client::Client;
-use super::statistics::Tally;
+use super::statistics::WriteStats;
 use super::watch;
 use crate::context::{Context, Done, Outcome, malformed};
 use quorate_proto::v1::{Endpoint, Measure, Problem};
@@ -9,27 +9,27 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
-/// Between two writes: a tenth of a second of downtime shows, and a cluster hardly notices.
-const PACE: Duration = Duration::from_millis(100);
-/// Answered writes after which something may go down.
-const ENOUGH: usize = 10;
-/// Between two lines of progress. The first one tells the coordinator that writes are answered, and any of them may be lost.
-const SAYS: Duration = Duration::from_secs(2);
+/// Short enough to detect 100 ms of downtime, and long enough to add no noticeable load.
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+/// Acknowledged writes required before the component may be taken down.
+const MIN_WRITES: usize = 10;
+/// The first progress line tells the coordinator that writes succeed. It is repeated because any line may be lost.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub async fn run(context: &Context, order: &Measure) -> Done {
-    let place = |endpoint: &Option<Endpoint>| {
+    let address = |endpoint: &Option<Endpoint>| {
         let endpoint = endpoint.as_ref()?;
         Some((endpoint.host.clone(), u16::try_from(endpoint.port).ok()?))
     };
-    let places = place(&order.endpoint).zip(place(&order.watched));
+    let addresses = address(&order.endpoint).zip(address(&order.watched));
     let (endpoint, watched) =
-        places.ok_or_else(|| malformed("the order names no endpoint to measure"))?;
+        addresses.ok_or_else(|| malformed("the order names no endpoint to measure"))?;
     let mut client = Client::open(context, &endpoint).await?;
     let measured = measure(context, &mut client, &watched, None).await;
-    // Where it fails, what was written goes by itself, or with the next drill.
+    // If the cleanup fails, the objects expire or the next drill removes them.
     if let Err(problem) = client.clean().await {
         context.say(format!(
-            "what the drill wrote is not removed yet: {problem}"
+            "cannot remove the drill's test data yet: {problem}"
         ));
     }
     measured
@@ -41,42 +41,45 @@ pub(super) async fn measure(
     watched: &(String, u16),
     settles: Option<Duration>,
 ) -> Done {
-    let mut tally = Tally::default();
-    let away = tokio::select! {
-        away = watch::until_back(context, watched, settles) => away,
-        never = write(context, client, &mut tally) => match never {},
+    let mut stats = WriteStats::default();
+    let downtime = tokio::select! {
+        downtime = watch::until_back(context, watched, settles) => downtime,
+        never = write(context, client, &mut stats) => match never {},
     };
-    if tally.writes() < ENOUGH {
-        return Err(
-            Problem::new("drill-unanswered", "the endpoint does not take writes")
-                .because(tally.reason())
-                .next("quorate check says more"),
-        );
+    if stats.writes() < MIN_WRITES {
+        return Err(Problem::new(
+            "drill-unanswered",
+            "writes through the endpoint are failing",
+        )
+        .because(stats.reason())
+        .next("run quorate check to find the cause"));
     }
-    let away = away?;
-    context.say(tally.line());
-    let there = client.written().await?;
+    let downtime = downtime?;
+    context.say(stats.line());
+    let stored = client.written().await?;
     let mut outcome = Outcome::done();
-    outcome.result.measured = Some(tally.measured(&there, away));
+    outcome.result.measured = Some(stats.measured(&stored, downtime));
     Ok(outcome)
 }
 
-async fn write(context: &Context, client: &mut Client, tally: &mut Tally) -> Infallible {
+async fn write(context: &Context, client: &mut Client, stats: &mut WriteStats) -> Infallible {
     let since = Instant::now();
-    let mut pace = tokio::time::interval(PACE);
+    let mut pace = tokio::time::interval(WRITE_INTERVAL);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut said: Option<Instant> = None;
+    let mut reported: Option<Instant> = None;
     let mut number = 0;
     loop {
         pace.tick().await;
         number += 1;
         match client.write(number).await {
-            Ok(()) => tally.answered(number, since.elapsed()),
-            Err(problem) => tally.failed(&problem.what, since.elapsed()),
+            Ok(()) => stats.answered(number, since.elapsed()),
+            Err(problem) => stats.failed(&problem.what, since.elapsed()),
         }
-        if tally.writes() >= ENOUGH && said.is_none_or(|it| it.elapsed() >= SAYS) {
-            context.say(tally.line());
-            said = Some(Instant::now());
+        if stats.writes() >= MIN_WRITES
+            && reported.is_none_or(|it| it.elapsed() >= PROGRESS_INTERVAL)
+        {
+            context.say(stats.line());
+            reported = Some(Instant::now());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A pod that others replace: evicted, so that its disruption budget holds, and waited for until its successor is ready with its volumes.
+//! Evicts a pod, which respects its disruption budget, and waits until its replacement is ready with the same volumes.
 
 use crate::context::{Context, Done, Outcome};
 use crate::json::array;
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// What is measured is as exact as this.
+/// The resolution of the measurement.
 const POLL: Duration = Duration::from_millis(200);
-/// Of the order's time, so that the reason comes and not only its end.
-const REST: Duration = Duration::from_secs(10);
+/// Give up this long before the order's deadline, to report a specific error instead of a timeout.
+const DEADLINE_MARGIN: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     ownership::require(context)?;
@@ -21,40 +21,44 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     let pods = format!("/api/v1/namespaces/{}/pods", order.namespace);
     let path = format!("{pods}/{}", order.name);
     let pod = api.get(&path).await?.ok_or_else(|| {
-        Problem::new("missing-pod", "there is no such pod")
+        Problem::new("missing-pod", "the pod does not exist")
             .at(&path)
             .next(format!("kubectl get pods --namespace {}", order.namespace))
     })?;
     let before = api.get(&pods).await?.unwrap_or_default();
-    let kin = Kin::of(&pod)?;
-    kin.may_go(&pod, &before, order.accept_downtime)?;
+    let owner = Owner::of(&pod)?;
+    owner.check_evictable(&pod, &before, order.accept_downtime)?;
     if order.only_look {
         return Ok(Outcome::done());
     }
     let volumes = volumes(&mut api, order, &pod).await?;
     evict(&mut api, &path, order, &pod).await?;
     context.say(format!("evicted {}/{}", order.namespace, order.name));
-    let (begun, wanted) = (Instant::now(), kin.ready(&before).len());
-    let mut none_since: Option<Instant> = None;
-    let mut none = Duration::ZERO;
+    let (begun, wanted) = (Instant::now(), owner.ready(&before).len());
+    let mut gap_start: Option<Instant> = None;
+    let mut longest_gap = Duration::ZERO;
     let successor = loop {
-        // One list that fails is looked at again: that the API answers is not what is measured here.
+        // A failed list is retried, because this drill does not measure the API server's availability.
         if let Ok(Some(now)) = api.get(&pods).await {
-            let ready = kin.ready(&now);
-            match (ready.is_empty(), none_since) {
-                (true, None) => none_since = Some(Instant::now()),
-                (false, Some(since)) => (none, none_since) = (none.max(since.elapsed()), None),
+            let ready = owner.ready(&now);
+            match (ready.is_empty(), gap_start) {
+                (true, None) => gap_start = Some(Instant::now()),
+                (false, Some(since)) => {
+                    (longest_gap, gap_start) = (longest_gap.max(since.elapsed()), None)
+                }
                 (true, Some(_)) | (false, None) => {}
             }
-            let new = ready.iter().find(|it| !kin.ready(&before).contains(it));
+            let new = ready.iter().find(|it| !owner.ready(&before).contains(it));
             if let Some(new) = new.filter(|_| ready.len() >= wanted) {
                 break new.1.clone();
             }
         }
-        if context.time_left() < REST {
-            return Err(Problem::new("drill-not-back", "no successor became ready")
-                .at(&path)
-                .next(format!("kubectl get pods --namespace {}", order.namespace)));
+        if context.time_left() < DEADLINE_MARGIN {
+            return Err(
+                Problem::new("drill-not-back", "no replacement pod became ready")
+                    .at(&path)
+                    .next(format!("kubectl get pods --namespace {}", order.namespace)),
+            );
         }
         tokio::time::sleep(POLL).await;
     };
@@ -63,7 +67,7 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     let after = self::volumes(&mut api, order, &after.unwrap_or_default()).await?;
     let mut outcome = Outcome::done();
     outcome.result.measured = Some(Measured {
-        longest_gap_ms: ms(none),
+        longest_gap_ms: ms(longest_gap),
         away_ms: ms(away),
         volumes: count(volumes.len()),
         lost: count(volumes.iter().filter(|it| !has(&after, it)).count()),
@@ -85,28 +89,28 @@ fn has(volumes: &BTreeMap<String, String>, one: &(&String, &String)) -> bool {
     volumes.get(one.0) == Some(one.1)
 }
 
-/// Pods of one controller, which makes a new one for each that goes.
-struct Kin {
+/// The controller that replaces the pod, identified by its UID.
+struct Owner {
     controller: String,
     name: String,
 }
 
-impl Kin {
+impl Owner {
     fn of(pod: &Value) -> Result<Self, Problem> {
         let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
-        // A mirror of a static pod belongs to its Node.
+        // A static pod's mirror pod is owned by its Node.
         let controller = owners.find(|it| it["controller"] == true && it["kind"] != "Node");
         let text = |field: &str| Some(controller?[field].as_str()?.to_owned());
         let found = text("uid").zip(text("name"));
         let (controller, name) = found.ok_or_else(|| {
-            Problem::new("refused-alone", "nobody would replace this pod")
-                .because("it has no controller: no Deployment, StatefulSet or the like made it")
-                .next("choose a pod that one of these has made")
+            Problem::new("refused-alone", "this pod would not be replaced")
+                .because("it has no controller, such as a Deployment or StatefulSet")
+                .next("choose a pod that has a controller")
         })?;
-        Ok(Kin { controller, name })
+        Ok(Owner { controller, name })
     }
 
-    /// Uid and name of each that serves and is not about to go.
+    /// Returns the UID and name of each of the controller's pods that is ready and not terminating.
     fn ready(&self, list: &Value) -> Vec<(String, String)> {
         let pods = array(&list["items"]).iter();
         let ready = |pod: &&Value| {
@@ -124,28 +128,31 @@ impl Kin {
             .collect()
     }
 
-    fn may_go(&self, pod: &Value, list: &Value, accept_downtime: bool) -> Result<(), Problem> {
+    fn check_evictable(
+        &self,
+        pod: &Value,
+        list: &Value,
+        accept_downtime: bool,
+    ) -> Result<(), Problem> {
         let ready = self.ready(list);
         let own = pod["metadata"]["uid"].as_str().unwrap_or_default();
         if !ready.iter().any(|(uid, _)| uid == own) {
             return Err(Problem::new("refused-unwell", "the pod is not ready")
-                .because("a drill is for a workload that is well"));
+                .because("a drill requires a healthy workload"));
         }
         if ready.len() == 1 && !accept_downtime {
             return Err(Problem::new(
                 "refused-downtime",
                 format!("no other pod of {} is ready", self.name),
             )
-            .because("nobody would serve until its successor does")
-            .next(
-                "more replicas make that safe; to see the downtime all the same: --accept-downtime",
-            ));
+            .because("the workload would be down until the replacement pod is ready")
+            .next("add replicas, or pass --accept-downtime to measure the downtime anyway"));
         }
         Ok(())
     }
 }
 
-/// Each claim of the pod, and the volume that is bound to it.
+/// Maps each of the pod's claims to its bound volume.
 async fn volumes(
     api: &mut Api,
     order: &ReplacePod,
@@ -175,6 +182,10 @@ async fn evict(api: &mut Api, path: &str, order: &ReplacePod, pod: &Value) -> Re
     });
     match api.create(&format!("{path}/eviction"), &eviction).await? {
         Some(_) => Ok(()),
-        None => Err(Problem::new("drill-changed", "the pod was replaced meanwhile").at(path)),
+        None => Err(Problem::new(
+            "drill-changed",
+            "the pod was replaced before it could be evicted",
+        )
+        .at(path)),
     }
 }

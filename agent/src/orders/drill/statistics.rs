@@ -5,30 +5,30 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct WriteStats {
     answered: BTreeSet<u32>,
     failed: u32,
-    /// The last answer, or the beginning.
+    /// The time of the last acknowledged write, or zero.
     last: Duration,
     longest: Duration,
-    /// Of the last failure.
+    /// The reason for the last failure.
     reason: String,
 }
 
-impl Tally {
+impl WriteStats {
     pub fn answered(&mut self, write: u32, at: Duration) {
         self.answered.insert(write);
-        self.passed(at);
+        self.update_longest_gap(at);
         self.last = at;
     }
 
     pub fn failed(&mut self, reason: &str, at: Duration) {
         self.failed += 1;
         self.reason = reason.to_owned();
-        self.passed(at);
+        self.update_longest_gap(at);
     }
 
-    fn passed(&mut self, at: Duration) {
+    fn update_longest_gap(&mut self, at: Duration) {
         self.longest = self.longest.max(at.saturating_sub(self.last));
     }
 
@@ -40,7 +40,7 @@ impl Tally {
         &self.reason
     }
 
-    /// For people who wait.
+    /// Returns a progress line.
     pub fn line(&self) -> String {
         format!(
             "{} writes answered, {} failed; longest gap {:.1} s",
@@ -50,16 +50,16 @@ impl Tally {
         )
     }
 
-    /// With what is there afterwards.
-    pub fn measured(&self, there: &BTreeSet<u32>, away: Duration) -> Measured {
+    /// `stored`: the writes that were found after the drill.
+    pub fn measured(&self, stored: &BTreeSet<u32>, downtime: Duration) -> Measured {
         let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
         let ms = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
         Measured {
             writes: count(self.answered.len()),
             failed: self.failed,
             longest_gap_ms: ms(self.longest),
-            away_ms: ms(away),
-            lost: count(self.answered.difference(there).count()),
+            away_ms: ms(downtime),
+            lost: count(self.answered.difference(stored).count()),
             detail: self.reason.clone(),
             volumes: 0,
         }
@@ -71,24 +71,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_gap_and_what_is_lost() {
+    fn reports_the_longest_gap_and_lost_writes() {
         let ms = Duration::from_millis;
-        let mut tally = Tally::default();
-        tally.answered(1, ms(100));
-        tally.answered(2, ms(200));
-        tally.failed("cut off", ms(250));
-        tally.failed("no answer", ms(1_250));
-        tally.answered(5, ms(1_700));
-        tally.answered(6, ms(1_800));
-        // The third was written although nobody said so: no harm. The sixth is gone.
-        let measured = tally.measured(&[1, 2, 3, 5].into(), ms(900));
+        let mut stats = WriteStats::default();
+        stats.answered(1, ms(100));
+        stats.answered(2, ms(200));
+        stats.failed("cut off", ms(250));
+        stats.failed("no answer", ms(1_250));
+        stats.answered(5, ms(1_700));
+        stats.answered(6, ms(1_800));
+        // Write 3 was stored without an acknowledgement, which is harmless. Write 6 was lost.
+        let measured = stats.measured(&[1, 2, 3, 5].into(), ms(900));
         assert_eq!((measured.writes, measured.failed), (4, 2));
         assert_eq!((measured.longest_gap_ms, measured.away_ms), (1_500, 900));
         assert_eq!((measured.lost, measured.detail.as_str()), (1, "no answer"));
-        // One that lasts counts too.
-        tally.failed("still", ms(9_800));
+        // A gap that has not ended counts too.
+        stats.failed("still", ms(9_800));
         assert_eq!(
-            tally.measured(&BTreeSet::new(), ms(0)).longest_gap_ms,
+            stats.measured(&BTreeSet::new(), ms(0)).longest_gap_ms,
             8_000
         );
     }

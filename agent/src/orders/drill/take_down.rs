@@ -1,5 +1,5 @@
-//! Ends a part of this node as a crash would, and brings it back. Before anything ends, systemd gets a timer that starts it again: so it
-//! comes back also if the agent and this order die with it. A reboot brings it back as well, as nothing is disabled.
+//! Kills a component of this node as a crash would, and restarts it. A systemd timer is set first, so the component also restarts if
+//! the agent dies. Nothing is disabled, so a reboot restores it too.
 
 use crate::containerd::containers::{self, Whose};
 use crate::context::{Context, Distro, Done, Outcome};
@@ -13,46 +13,50 @@ use quorate_proto::v1::{DrillPart, NodeConfig, Problem, TakeDown};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Of the timer, and of what it starts.
-const RETURN: &str = "quorate-drill-return";
-/// After the time at which this order brings the part back itself.
-const LATE: Duration = Duration::from_secs(10);
+/// The name of the recovery timer and its service.
+const RECOVERY_UNIT: &str = "quorate-drill-return";
+/// The timer fires this long after the order would have restarted the component itself.
+const TIMER_DELAY: Duration = Duration::from_secs(10);
 
-/// What goes down together, and how it comes back.
+/// A group of processes that is killed and restarted together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     Balancer,
     Etcd,
-    /// The kubelet, which would start the others again, and these.
+    /// These containers and the kubelet, which would otherwise restart them.
     Kubernetes(Whose),
 }
 
 pub async fn run(context: &Context, order: &TakeDown) -> Done {
-    let roles = own(context, order.part())?;
-    let down = match begins(context)? {
-        true => take(context, &roles, Duration::from_secs(order.seconds.into())).await,
-        // An earlier run of this order was killed in the middle.
+    let roles = managed_roles(context, order.part())?;
+    let down = match record_first_run(context)? {
+        true => kill_and_wait(context, &roles, Duration::from_secs(order.seconds.into())).await,
+        // An earlier run of this order was interrupted.
         false => Ok(()),
     };
     for role in &roles {
-        bring_back(context, *role).await?;
+        restore(context, *role).await?;
     }
-    forget_timer().await?;
+    cancel_timer().await?;
     down.map(|()| Outcome::done())
 }
 
-/// What others have put here is not taken down: nobody would bring it back.
-fn own(context: &Context, part: DrillPart) -> Result<Vec<Role>, Problem> {
+/// Refuses components that quorate does not manage, because it could not restore them.
+fn managed_roles(context: &Context, part: DrillPart) -> Result<Vec<Role>, Problem> {
     let node = context.node()?;
     let roles = roles(part, node, context.distro()?);
     let nothing = |what: &str| Problem::new("drill-nothing", what).at(&node.name);
     if roles.is_empty() {
-        return Err(nothing("this node has no such part to take down"));
+        return Err(nothing("this node does not run the component to take down"));
     }
     for role in &roles {
         match role {
             Role::Balancer if load_balancer::is_ours(context)? => {}
-            Role::Balancer => return Err(nothing("the load balancer here is not quorate's")),
+            Role::Balancer => {
+                return Err(nothing(
+                    "the load balancer on this node is not managed by quorate",
+                ));
+            }
             Role::Etcd => ownership::require(context)?,
             Role::Kubernetes(_) => crate::kubeadm::ownership::require(context)?,
         }
@@ -79,8 +83,8 @@ fn roles(part: DrillPart, node: &NodeConfig, distribution: Distro) -> Vec<Role> 
     }
 }
 
-/// Once for each order, over reboots too. Noted before anything happens.
-fn begins(context: &Context) -> Result<bool, Problem> {
+/// Returns true once per order, even across reboots. The order's ID is recorded before anything is killed.
+fn record_first_run(context: &Context) -> Result<bool, Problem> {
     let file: PathBuf = context.paths.state().join("drill");
     let id = context.order.id.as_bytes();
     if files::read_optional(&file)?.as_deref() == Some(id) {
@@ -90,8 +94,8 @@ fn begins(context: &Context) -> Result<bool, Problem> {
     Ok(true)
 }
 
-async fn take(context: &Context, roles: &[Role], time: Duration) -> Result<(), Problem> {
-    set_timer(roles, time + LATE).await?;
+async fn kill_and_wait(context: &Context, roles: &[Role], time: Duration) -> Result<(), Problem> {
+    set_timer(roles, time + TIMER_DELAY).await?;
     for role in roles {
         match role {
             Role::Balancer => service::kill(haproxy::UNIT).await?,
@@ -107,7 +111,7 @@ async fn take(context: &Context, roles: &[Role], time: Duration) -> Result<(), P
     Ok(())
 }
 
-async fn bring_back(context: &Context, role: Role) -> Result<(), Problem> {
+async fn restore(context: &Context, role: Role) -> Result<(), Problem> {
     match role {
         Role::Balancer => load_balancer::start(context).await,
         Role::Etcd => {
@@ -125,7 +129,7 @@ async fn bring_back(context: &Context, role: Role) -> Result<(), Problem> {
 }
 
 async fn set_timer(roles: &[Role], after: Duration) -> Result<(), Problem> {
-    forget_timer().await?;
+    cancel_timer().await?;
     Tool::new("systemd-run")
         .args(timer(roles, after))
         .ok()
@@ -138,7 +142,7 @@ fn timer(roles: &[Role], after: Duration) -> Vec<String> {
         "--quiet".to_owned(),
         "--no-ask-password".to_owned(),
         "--collect".to_owned(),
-        format!("--unit={RETURN}"),
+        format!("--unit={RECOVERY_UNIT}"),
         "--description=quorate ends a drill".to_owned(),
         format!("--on-active={}s", after.as_secs()),
         "--timer-property=AccuracySec=1s".to_owned(),
@@ -155,8 +159,8 @@ fn timer(roles: &[Role], after: Duration) -> Vec<String> {
     arguments
 }
 
-async fn forget_timer() -> Result<(), Problem> {
-    service::stop(&format!("{RETURN}.timer")).await
+async fn cancel_timer() -> Result<(), Problem> {
+    service::stop(&format!("{RECOVERY_UNIT}.timer")).await
 }
 
 #[cfg(test)]
@@ -168,7 +172,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn what_goes_down_with_each_part() {
+    fn each_drill_target_maps_to_its_roles() {
         use Distro::{Etcd, Kubeadm};
         use DrillPart::{ControlPlane, LoadBalancer, Node, Pod};
         let node = |member, worker, load_balancer| NodeConfig {
@@ -204,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_a_strangers_stays_up() {
+    fn unmanaged_components_are_not_taken_down() {
         let root = tempfile::tempdir().expect("a folder");
         let paths = crate::paths::Paths::under(root.path());
         let mut context = context(&paths, "a", Action::TakeDown(TakeDown::default()));
@@ -213,7 +217,7 @@ mod tests {
             load_balancer: true,
             ..NodeConfig::default()
         });
-        let refused = |part| own(&context, part).map_err(|problem| problem.code);
+        let refused = |part| managed_roles(&context, part).map_err(|problem| problem.code);
         let (balancer, member) = (DrillPart::LoadBalancer, DrillPart::ControlPlane);
         assert_eq!(refused(balancer), Err("drill-nothing".to_owned()));
         assert_eq!(refused(member), Err("not-prepared".to_owned()));
@@ -225,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn systemd_starts_again_what_goes_down() {
+    fn the_recovery_timer_starts_the_killed_units() {
         let words = timer(&[Role::Balancer, Role::Etcd], Duration::from_secs(40));
         assert!(words.contains(&"--on-active=40s".to_owned()), "{words:?}");
         let command = words.iter().position(|it| it == "--").expect("a command");
@@ -235,14 +239,18 @@ mod tests {
         );
     }
 
-    /// Delivered again, or run again after a kill or a reboot, it only brings back.
+    /// An order that is redelivered, or rerun after a crash or reboot, only restores the component.
     #[test]
     fn nothing_goes_down_twice() {
         let root = tempfile::tempdir().expect("a folder");
         let paths = crate::paths::Paths::under(root.path());
         let order = |id| context(&paths, id, Action::TakeDown(TakeDown::default()));
-        for (id, begins) in [("a", true), ("a", false), ("b", true), ("b", false)] {
-            assert_eq!(super::begins(&order(id)).expect("a file"), begins, "{id}");
+        for (id, first_run) in [("a", true), ("a", false), ("b", true), ("b", false)] {
+            assert_eq!(
+                record_first_run(&order(id)).expect("a file"),
+                first_run,
+                "{id}"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A measurement while a real etcd is killed and comes back, and pods before an API server in the test's own process.
+//! Tests measurements against a real etcd that is killed and restarted, and pod drills against a fake API server.
 
 use super::client::Client;
 use super::{measure, pod};
@@ -18,16 +18,16 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Far above what a start takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// Far longer than etcd needs to start on a busy machine.
+const EXTRA_TIME: Duration = Duration::from_secs(300);
 const CALL: Duration = Duration::from_secs(5);
-/// No load balancer has to follow here.
-const SETTLES: Option<Duration> = Some(Duration::from_millis(500));
+/// These tests have no load balancer to wait for.
+const SETTLE_TIME: Option<Duration> = Some(Duration::from_millis(500));
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 
 pub fn context(paths: &Paths, id: &str, action: Action) -> Context {
     let (mut context, _) = context_under(paths.clone(), Folder::of(&[]));
-    context.deadline += PATIENCE;
+    context.deadline += EXTRA_TIME;
     context.order = Arc::new(Order {
         id: id.to_owned(),
         cluster: Some(ClusterConfig {
@@ -42,7 +42,7 @@ pub fn context(paths: &Paths, id: &str, action: Action) -> Context {
     context
 }
 
-/// Killed, and started again: clients notice, and nothing that was acknowledged is lost.
+/// Clients notice the restart, but no acknowledged write is lost.
 #[tokio::test]
 async fn a_killed_etcd_shows_as_a_gap() {
     let mut cluster = TestCluster::start().await;
@@ -66,13 +66,13 @@ async fn a_killed_etcd_shows_as_a_gap() {
         cluster.launch(1, &[first]);
     };
     let (measured, ()) = tokio::join!(
-        measure::measure(&context, &mut client, &watched, SETTLES),
+        measure::measure(&context, &mut client, &watched, SETTLE_TIME),
         down
     );
     let measured = measured.expect("measured").result.measured;
     let measured = measured.expect("numbers");
     assert!(measured.writes >= 10 && measured.failed > 0, "{measured:?}");
-    // Two seconds, less what a busy machine takes to notice that it went.
+    // etcd is down for two seconds, but a busy machine may notice the outage late.
     assert!(measured.longest_gap_ms >= 1_000, "{measured:?}");
     assert!(measured.away_ms >= 1_000, "{measured:?}");
     assert_eq!(measured.lost, 0, "{measured:?}");
@@ -83,12 +83,12 @@ async fn a_killed_etcd_shows_as_a_gap() {
     };
     assert!(keys().await >= 10);
     client.clean().await.expect("revoked");
-    assert_eq!(keys().await, 0, "what a drill wrote is gone");
+    assert_eq!(keys().await, 0, "the drill's keys are removed");
 }
 
-/// Through the API server: what somebody deletes meanwhile counts as lost.
+/// An object that is deleted during the drill counts as a lost write.
 #[tokio::test]
-async fn writes_of_kubernetes_are_counted_and_removed() {
+async fn kubernetes_writes_are_counted_and_removed() {
     const OBJECTS: &str = "/api/v1/namespaces/kube-system/configmaps";
     let api = FakeApi::start().await;
     let left = json!({"metadata": {"name": "old-1", "labels": {"quorate.dev/drill": "old"}}});
@@ -111,7 +111,7 @@ async fn writes_of_kubernetes_are_counted_and_removed() {
         TcpListener::bind(watched).expect("the same port")
     };
     let (measured, _part) = tokio::join!(
-        measure::measure(&context, &mut client, &place, SETTLES),
+        measure::measure(&context, &mut client, &place, SETTLE_TIME),
         down
     );
     let measured = measured.expect("measured").result.measured;
@@ -152,7 +152,7 @@ async fn replaced(api: &FakeApi, change: ReplacePod) -> Result<Option<Measured>,
 }
 
 #[tokio::test]
-async fn a_pod_is_evicted_only_where_others_serve() {
+async fn a_pod_is_evictable_only_if_other_replicas_are_ready() {
     let api = FakeApi::start().await;
     markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
@@ -182,12 +182,12 @@ async fn a_pod_is_evicted_only_where_others_serve() {
         let found = refusal.map(|it| it.code).unwrap_or_default();
         assert_eq!(found, code, "{pods:?}");
         let eviction = api.get(&format!("{PODS}/web-0/eviction"));
-        assert!(eviction.is_null(), "it only looks");
+        assert!(eviction.is_null(), "a dry run evicts nothing");
     }
 }
 
 #[tokio::test]
-async fn a_successor_on_another_volume_has_lost_its_data() {
+async fn a_replacement_on_another_volume_counts_as_data_loss() {
     for (volume, lost) in [("pv-1", 0), ("pv-2", 1)] {
         let measured = replaced_on(volume).await;
         assert!(measured.away_ms >= 500, "{measured:?}");
@@ -196,7 +196,7 @@ async fn a_successor_on_another_volume_has_lost_its_data() {
     }
 }
 
-/// Its successor comes up with the same name, and this volume for pv-1.
+/// Replaces the pod with one of the same name, whose claim is bound to `volume` instead of pv-1.
 async fn replaced_on(volume: &str) -> Measured {
     let api = FakeApi::start().await;
     markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");

@@ -1,4 +1,4 @@
-//! Sees from outside how a part goes down and comes back: by whether anybody takes connections there.
+//! Detects from another node when a component goes down and recovers, by connecting to its port.
 
 use crate::context::Context;
 use quorate_proto::v1::Problem;
@@ -6,55 +6,67 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// What is measured is as exact as this.
+/// The resolution of the measurement.
 const POLL: Duration = Duration::from_millis(100);
-/// Machines of one cluster answer within milliseconds.
-const CONNECTS: Duration = Duration::from_secs(1);
-/// From the first answered writes: the coordinator hears of them, and the other agent may have an order to end first.
-const GOES: Duration = Duration::from_secs(60);
-/// A load balancer takes a member in again some seconds after it serves, and clients may notice that too.
-const SETTLES: Duration = Duration::from_secs(10);
-/// Of the order's time, for the check and for cleaning up.
-const REST: Duration = Duration::from_secs(40);
+/// Nodes of one cluster respond within milliseconds.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// After the first writes, the coordinator must be notified, and the target's agent may have to finish another order.
+const TAKE_DOWN_TIMEOUT: Duration = Duration::from_secs(60);
+/// A load balancer re-adds a recovered server after a few seconds, which may also affect clients.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// The part of the order's time that is reserved for verifying the writes and cleaning up.
+const DEADLINE_MARGIN: Duration = Duration::from_secs(40);
 
-/// How long it was away; returns a while after it is back.
+/// Returns how long the component was down, after waiting for it to settle.
 pub async fn until_back(
     context: &Context,
-    place: &(String, u16),
+    address: &(String, u16),
     settles: Option<Duration>,
 ) -> Result<Duration, Problem> {
     let problem = |code: &str, what: &str| {
         Problem::new(code, what)
-            .at(crate::kube::endpoint::text(place))
+            .at(crate::kube::endpoint::text(address))
             .next("quorate status; then repeat the drill")
     };
-    if !listens(place).await {
+    if !is_listening(address).await {
         return Err(problem(
             "drill-unseen",
-            "nobody answers there before the drill: it is down, or a firewall is between",
+            "the drill's target is unreachable before the drill: it is down, or a firewall blocks it",
         ));
     }
-    if !becomes(place, false, GOES).await {
-        return Err(problem("drill-not-begun", "it did not go down"));
+    if !wait_for_state(address, false, TAKE_DOWN_TIMEOUT).await {
+        return Err(problem(
+            "drill-not-begun",
+            "the drill's target did not go down",
+        ));
     }
     let since = Instant::now();
-    if !becomes(place, true, context.time_left().saturating_sub(REST)).await {
-        return Err(problem("drill-not-back", "it has not come back"));
+    if !wait_for_state(
+        address,
+        true,
+        context.time_left().saturating_sub(DEADLINE_MARGIN),
+    )
+    .await
+    {
+        return Err(problem(
+            "drill-not-back",
+            "the drill's target did not recover in time",
+        ));
     }
-    let away = since.elapsed();
+    let downtime = since.elapsed();
     context.say(format!(
         "{} is back after {:.1} s",
-        crate::kube::endpoint::text(place),
-        away.as_secs_f64()
+        crate::kube::endpoint::text(address),
+        downtime.as_secs_f64()
     ));
-    tokio::time::sleep(settles.unwrap_or(SETTLES)).await;
-    Ok(away)
+    tokio::time::sleep(settles.unwrap_or(SETTLE_TIME)).await;
+    Ok(downtime)
 }
 
-async fn becomes(place: &(String, u16), up: bool, within: Duration) -> bool {
+async fn wait_for_state(address: &(String, u16), up: bool, within: Duration) -> bool {
     let since = Instant::now();
     while since.elapsed() < within {
-        if listens(place).await == up {
+        if is_listening(address).await == up {
             return true;
         }
         tokio::time::sleep(POLL).await;
@@ -62,7 +74,7 @@ async fn becomes(place: &(String, u16), up: bool, within: Duration) -> bool {
     false
 }
 
-async fn listens(place: &(String, u16)) -> bool {
-    let connect = TcpStream::connect((place.0.as_str(), place.1));
-    matches!(timeout(CONNECTS, connect).await, Ok(Ok(_)))
+async fn is_listening(address: &(String, u16)) -> bool {
+    let connect = TcpStream::connect((address.0.as_str(), address.1));
+    matches!(timeout(CONNECT_TIMEOUT, connect).await, Ok(Ok(_)))
 }

@@ -1,4 +1,4 @@
-//! kubeadm, kubelet and kubectl as plain programs, where they are not packaged, and the kubelet's unit.
+//! Installs kubeadm, kubelet and kubectl as plain binaries when they are not packaged, and sets up the kubelet's unit.
 
 mod digests;
 
@@ -21,15 +21,15 @@ const UNIT: &str = "/etc/systemd/system/kubelet.service";
 const UNIT_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/10-kubeadm.conf";
 /// Used instead when the administrator has a drop-in of that name. It sorts later, so that the delivered kubelet runs.
 const SECOND_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/11-quorate.conf";
-/// Where packages have theirs, of which the one above takes the place.
+/// The locations of the packaged drop-in, which `UNIT_DROPIN` overrides.
 const PACKAGED_DROPINS: [&str; 2] = [
     "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
     "/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
 ];
-/// Where the kubelet's package has the program.
+/// Where the kubelet's package installs the binary.
 const PACKAGED_FOLDER: &str = "/usr/bin";
 
-/// As upstream's package ships it, but for the program's place.
+/// The unit from the upstream package, except for the path of the binary.
 const UNIT_TEXT: &str = "\
 [Unit]
 Description=kubelet: The Kubernetes Node Agent
@@ -47,8 +47,8 @@ RestartSec=10
 WantedBy=multi-user.target
 ";
 
-/// How a drop-in of ours begins.
-const WRITTEN: &str = "# Written by quorate";
+/// The header of drop-ins that quorate writes.
+const MANAGED_HEADER: &str = "# Written by quorate";
 
 const UNIT_DROPIN_TEXT: &str = r#"# Written by quorate as kubeadm's package ships it.
 [Service]
@@ -62,7 +62,7 @@ ExecStart=
 ExecStart=/usr/local/bin/kubelet $KUBELET_KUBECONFIG_ARGS $KUBELET_CONFIG_ARGS $KUBELET_KUBEADM_ARGS $KUBELET_EXTRA_ARGS
 "#;
 
-/// The delivered programs that this node takes as plain files: not those that come as packages.
+/// Returns the binary artifacts to install as plain files, leaving out those that come as packages.
 pub fn chosen<'a>(
     action: &'a Install,
     cluster: &ClusterConfig,
@@ -75,44 +75,44 @@ pub fn chosen<'a>(
         .collect()
 }
 
-/// Those of the chosen whose file is not there or another one.
+/// Returns the chosen binaries whose installed file is missing or different.
 pub async fn changed(paths: &Paths, chosen: &[&ArtifactRef]) -> Result<Vec<ArtifactRef>, Problem> {
     let mut digests = Digests::load(paths);
     let mut changed = Vec::new();
     for artifact in chosen {
-        let there = digest(&mut digests, place(paths, artifact)).await?;
-        if there.as_ref() != Some(&artifact.digest) {
+        let current = digest(&mut digests, install_path(paths, artifact)).await?;
+        if current.as_ref() != Some(&artifact.digest) {
             changed.push((*artifact).clone());
         }
     }
     Ok(changed)
 }
 
-fn place(paths: &Paths, artifact: &ArtifactRef) -> PathBuf {
+fn install_path(paths: &Paths, artifact: &ArtifactRef) -> PathBuf {
     paths.at(FOLDER).join(&artifact.name)
 }
 
 /// `sha256:<hex>` of an executable file; absent if it is missing or not executable.
 async fn digest(digests: &mut Digests, path: PathBuf) -> Result<Option<String>, Problem> {
     let failed = |error: io::Error| {
-        Problem::new("file", format!("cannot read a program: {error}"))
+        Problem::new("file", format!("cannot read the binary: {error}"))
             .at(path.display().to_string())
     };
     let file = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(failed)?,
     };
-    let is = file.metadata().map_err(failed)?;
-    if is.permissions().mode() & 0o777 != 0o755 {
+    let metadata = file.metadata().map_err(failed)?;
+    if metadata.permissions().mode() & 0o777 != 0o755 {
         return Ok(None);
     }
-    if let Some(known) = digests.of(&path, &is) {
+    if let Some(known) = digests.of(&path, &metadata) {
         return Ok(Some(known));
     }
     let read = tokio::task::spawn_blocking(move || files::sha256(file));
     let digest = read.await.map_err(io::Error::other).and_then(|read| read);
     let digest = format!("sha256:{}", digest.map_err(failed)?);
-    digests.remember(&path, &is, &digest, Origin::Found)?;
+    digests.remember(&path, &metadata, &digest, Origin::Found)?;
     Ok(Some(digest))
 }
 
@@ -122,22 +122,22 @@ pub async fn bring(
     fetches: &mut Fetches,
 ) -> Result<(), Problem> {
     let mut digests = Digests::load(&context.paths);
-    sweep(&context.paths.at(FOLDER))?;
+    remove_partial_copies(&context.paths.at(FOLDER))?;
     for artifact in changed {
         let cached = fetches.take(artifact).await?;
-        let target = place(&context.paths, artifact);
+        let target = install_path(&context.paths, artifact);
         if !digests.is_installed(&target) {
             backups::keep(context, &target)?;
         }
-        let is = copy(&cached, &target)?;
-        digests.remember(&target, &is, &artifact.digest, Origin::Installed)?;
+        let metadata = copy(&cached, &target)?;
+        digests.remember(&target, &metadata, &artifact.digest, Origin::Installed)?;
         context.say(format!("installed {}", target.display()));
     }
     Ok(())
 }
 
-/// Removes what a killed run has half copied: each is as large as a program.
-fn sweep(folder: &Path) -> Result<(), Problem> {
+/// Removes the partial copies that an interrupted run left, since they can be large.
+fn remove_partial_copies(folder: &Path) -> Result<(), Problem> {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name();
         if name.as_encoded_bytes().starts_with(TEMPORARY.as_bytes()) {
@@ -147,7 +147,7 @@ fn sweep(folder: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Whole or not at all: a running kubelet keeps the file that it was started from.
+/// Replaces the file atomically, so a running kubelet keeps the binary that it started from.
 fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
     let folder = to.parent().unwrap_or(Path::new("/"));
     files::make_folder(folder, 0o755)?;
@@ -165,13 +165,13 @@ fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
         file.metadata()
     };
     write().map_err(|error| {
-        Problem::new("file", format!("cannot install a program: {error}"))
+        Problem::new("file", format!("cannot install the binary: {error}"))
             .at(to.display().to_string())
     })
 }
 
-/// The kubelet's unit: enabled, so that it runs after a reboot, but not started before it has a configuration. `packaged`: the kubelet
-/// comes as a package, which has the unit and enables it.
+/// Enables the kubelet's unit so that it starts at boot, but does not start it before it is configured. If `packaged`, the kubelet's
+/// package provides and enables the unit.
 pub async fn kubelet_unit(
     context: &Context,
     chosen: &[&ArtifactRef],
@@ -180,10 +180,10 @@ pub async fn kubelet_unit(
     let plain = chosen.iter().any(|artifact| artifact.name == "kubelet");
     let changed = match (plain, packaged) {
         (true, _) => plain_unit(context)?,
-        (false, true) => complete(context)?,
+        (false, true) => ensure_kubeadm_drop_in(context)?,
         (false, false) => return Ok(()),
     };
-    // Also when an earlier run was killed after it wrote.
+    // An earlier run may have been interrupted between writing and reloading.
     if changed || service::property(kubelet::UNIT, "NeedDaemonReload").await? == "yes" {
         service::daemon_reload().await?;
     }
@@ -204,28 +204,28 @@ fn plain_unit(context: &Context) -> Result<bool, Problem> {
     Ok(write_config(context, drop_in, UNIT_DROPIN_TEXT)? || unit)
 }
 
-/// One of the administrator, or of an older package.
+/// Whether the drop-in comes from the administrator or from an older package.
 fn has_foreign_drop_in(context: &Context) -> Result<bool, Problem> {
-    let there = files::read_optional(&context.paths.at(UNIT_DROPIN))?;
-    Ok(there.is_some_and(|text| !text.starts_with(WRITTEN.as_bytes())))
+    let current = files::read_optional(&context.paths.at(UNIT_DROPIN))?;
+    Ok(current.is_some_and(|text| !text.starts_with(MANAGED_HEADER.as_bytes())))
 }
 
-/// A packaged kubelet finds kubeadm's configuration by a drop-in that kubeadm's package brings, not its own. Where kubeadm came in
-/// another way, ours stands in for it. Returns whether anything changed.
-fn complete(context: &Context) -> Result<bool, Problem> {
+/// A packaged kubelet finds kubeadm's configuration through a drop-in from the kubeadm package. If kubeadm is not installed as a
+/// package, quorate writes that drop-in. Returns whether anything changed.
+fn ensure_kubeadm_drop_in(context: &Context) -> Result<bool, Problem> {
     let file = context.paths.at(UNIT_DROPIN);
-    let there = files::read_optional(&file)?;
+    let current = files::read_optional(&file)?;
     files::remove(&context.paths.at(SECOND_DROPIN))?;
     if has_foreign_drop_in(context)? {
         return Ok(false);
     }
-    let is_there = |path: &&str| context.paths.at(path).exists();
-    if !PACKAGED_DROPINS.iter().any(is_there) {
+    let exists = |path: &&str| context.paths.at(path).exists();
+    if !PACKAGED_DROPINS.iter().any(exists) {
         let text = UNIT_DROPIN_TEXT.replace(FOLDER, PACKAGED_FOLDER);
         return write_config(context, UNIT_DROPIN, &text);
     }
     files::remove(&file)?;
-    Ok(there.is_some())
+    Ok(current.is_some())
 }
 
 pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn only_known_programs_of_the_asked_version_that_are_not_packaged() {
+    fn only_unpackaged_known_binaries_of_the_cluster_version_are_chosen() {
         let action = Install {
             artifacts: vec![
                 binary("kubeadm", "v1.34.0", "sha256:1"),
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_is_placed_once() {
+    async fn a_binary_is_installed_once() {
         let root = tempfile::tempdir().expect("folder");
         let cached = root.path().join("cached");
         fs::write(&cached, "program").expect("write");
@@ -314,22 +314,22 @@ mod tests {
     }
 
     #[test]
-    fn a_packaged_kubelet_has_one_drop_in_of_kubeadm() {
+    fn a_packaged_kubelet_gets_exactly_one_kubeadm_drop_in() {
         let ours = UNIT_DROPIN_TEXT.replace(FOLDER, PACKAGED_FOLDER);
         assert!(ours.contains("ExecStart=/usr/bin/kubelet $KUBELET_KUBECONFIG_ARGS"));
         let of_program = UNIT_DROPIN_TEXT;
-        for (name, package_has_one, there, changes, after) in [
+        for (name, package_has_one, current, changes, after) in [
             ("kubeadm is a program", false, None, true, Some(&*ours)),
             ("again", false, Some(&*ours), false, Some(&*ours)),
             (
-                "the kubelet was one too",
+                "the kubelet was a binary",
                 false,
                 Some(of_program),
                 true,
                 Some(&*ours),
             ),
             ("both are packages", true, None, false, None),
-            ("kubeadm became one", true, Some(&*ours), true, None),
+            ("kubeadm became a package", true, Some(&*ours), true, None),
             (
                 "by hand",
                 false,
@@ -341,7 +341,7 @@ mod tests {
             let root = tempfile::tempdir().expect("folder");
             let paths = Paths::under(root.path());
             let file = paths.at(UNIT_DROPIN);
-            if let Some(text) = there {
+            if let Some(text) = current {
                 files::write_if_changed(&file, text.as_bytes(), 0o644).expect("written");
             }
             if package_has_one {
@@ -349,13 +349,13 @@ mod tests {
                 files::write_if_changed(&packaged, b"[Service]", 0o644).expect("written");
             }
             let (context, _) = context_under(paths, Folder::of(&[]));
-            assert_eq!(complete(&context), Ok(changes), "{name}");
+            assert_eq!(ensure_kubeadm_drop_in(&context), Ok(changes), "{name}");
             assert_eq!(fs::read_to_string(&file).ok().as_deref(), after, "{name}");
         }
     }
 
     #[tokio::test]
-    async fn the_hosts_program_is_kept_and_a_delivered_one_is_not() {
+    async fn only_the_hosts_own_binary_is_backed_up() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
         let target = paths.at("/usr/local/bin/kubectl");

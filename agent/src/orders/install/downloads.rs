@@ -8,12 +8,12 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Downloads side by side: enough to fill a link, few enough not to crowd out other nodes.
-const AT_ONCE: usize = 4;
+/// Enough concurrent downloads to fill a link without crowding out other nodes.
+const MAX_CONCURRENT: usize = 4;
 
 type Download = AbortOnDropHandle<Result<PathBuf, Problem>>;
 
-/// Downloads under way, by digest. Dropping it stops them.
+/// Running downloads, by digest. Dropping this cancels them.
 #[derive(Default)]
 pub struct Fetches(BTreeMap<String, Download>);
 
@@ -27,13 +27,13 @@ impl Fetches {
         fetches
     }
 
-    /// Starts those that are not under way yet.
+    /// Starts the downloads that are not running yet.
     pub fn add<'a>(
         &mut self,
         context: &Context,
         artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
     ) {
-        let gate = Arc::new(Semaphore::new(AT_ONCE));
+        let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT));
         let (mut count, mut bytes) = (0, 0);
         for artifact in artifacts {
             if self.0.contains_key(&artifact.digest) {
@@ -41,10 +41,10 @@ impl Fetches {
             }
             count += 1;
             bytes += artifact.size;
-            let (gate, source) = (gate.clone(), context.artifacts.clone());
+            let (semaphore, source) = (semaphore.clone(), context.artifacts.clone());
             let wanted = artifact.clone();
             let download = tokio::spawn(async move {
-                let _turn = gate.acquire_owned().await.map_err(stopped)?;
+                let _permit = semaphore.acquire_owned().await.map_err(stopped)?;
                 source.fetch(&wanted).await
             });
             self.0
@@ -60,7 +60,7 @@ impl Fetches {
     pub async fn take(&mut self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
         match self.0.remove(&artifact.digest) {
             Some(download) => download.await.map_err(stopped)?,
-            None => Err(stopped("it was not asked for")),
+            None => Err(stopped("the artifact was not requested")),
         }
         .map_err(|problem| match problem.r#where.is_empty() {
             true => problem.at(artifact.name.clone()),
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(fetches.take(&bad).await.expect_err("absent").r#where, "b");
         assert!(
             fetches.take(&good).await.is_err(),
-            "taken once is taken away"
+            "an artifact can be taken only once"
         );
         assert_eq!(said.lines(), ["fetching 2 artifacts, 1 MiB"]);
     }

@@ -20,10 +20,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Unpacking is bound by the disk: more at once is slower.
-const AT_ONCE: usize = 2;
-/// A gigabyte on a slow disk.
-const IMPORT: Duration = Duration::from_secs(600);
+/// Unpacking is disk-bound, so more concurrent imports are slower.
+const MAX_CONCURRENT: usize = 2;
+/// Enough for a gigabyte on a slow disk.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
 /// The kubelet's garbage collection skips images with this label, from containerd 1.6.22 and 1.7.3.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
 
@@ -64,7 +64,7 @@ pub async fn needed(paths: &Paths, archives: &[&ArtifactRef]) -> Vec<ArtifactRef
     )
 }
 
-/// The archive that each tag is to come from.
+/// Maps each tag to the digest of the archive that should provide it.
 fn sources<'a>(archives: &[&'a ArtifactRef]) -> BTreeMap<&'a String, &'a String> {
     let tags = |archive: &&'a ArtifactRef| {
         let digest = &archive.digest;
@@ -73,14 +73,14 @@ fn sources<'a>(archives: &[&'a ArtifactRef]) -> BTreeMap<&'a String, &'a String>
     archives.iter().flat_map(tags).collect()
 }
 
-fn outdated(archives: &[&ArtifactRef], imports: &Imports, there: &Listing) -> Vec<ArtifactRef> {
+fn outdated(archives: &[&ArtifactRef], imports: &Imports, listed: &Listing) -> Vec<ArtifactRef> {
     let sources = sources(archives);
     let mut needed: Vec<ArtifactRef> = Vec::new();
     for archive in archives {
         let is_current = |tag: &String| {
             let imported = imports.get(tag).filter(|it| it.archive == archive.digest);
             // Importing an older archive moves the tag back.
-            imported.is_some_and(|it| there.get(tag) == Some(&it.digest))
+            imported.is_some_and(|it| listed.get(tag) == Some(&it.digest))
                 && !needed.iter().any(|older| older.images.contains(tag))
         };
         let tags = archive.images.iter();
@@ -95,8 +95,8 @@ fn outdated(archives: &[&ArtifactRef], imports: &Imports, there: &Listing) -> Ve
 /// The imported tags that containerd no longer has, or has with other content. `None` if nothing was imported or containerd is down.
 pub async fn lost(paths: &Paths) -> Option<Vec<String>> {
     let mut imports = Some(imports(paths)).filter(|it| !it.is_empty())?;
-    let there = listing().await.ok()?;
-    imports.retain(|tag, imported| there.get(tag) != Some(&imported.digest));
+    let listed = listing().await.ok()?;
+    imports.retain(|tag, imported| listed.get(tag) != Some(&imported.digest));
     Some(imports.into_keys().collect())
 }
 
@@ -147,7 +147,7 @@ pub async fn bring(
     files::write_atomic(&imports_file(paths), &bytes, 0o600)
 }
 
-/// Each import starts as soon as its archive is here, but after earlier ones that have one of its tags.
+/// Starts each import once its archive is downloaded and earlier imports that share a tag with it have finished.
 async fn import_all(
     context: &Context,
     needed: &[ArtifactRef],
@@ -162,7 +162,7 @@ async fn import_all(
         wait(
             context,
             &mut running,
-            if overlaps { 0 } else { AT_ONCE - 1 },
+            if overlaps { 0 } else { MAX_CONCURRENT - 1 },
         )
         .await?;
         tags.extend(&archive.images);
@@ -195,7 +195,7 @@ async fn import(
     let failed = |problem: Problem| {
         Problem { code: "image-import".into(), ..problem }
             .at(&name)
-            .because("the archive is no OCI or Docker archive of this machine's architecture, or the disk is full")
+            .because("the archive is not an OCI or Docker archive for this machine's architecture, or the disk is full")
             .next("check the archive with `ctr images import` on a machine with containerd and add it again")
     };
     let _copies = Copies(&path);
@@ -203,7 +203,7 @@ async fn import(
     ctr(&["images", "import"])
         .args(snapshotter.map(|name| format!("--snapshotter={name}")))
         .arg(plain.as_ref().unwrap_or(&path).display().to_string())
-        .timeout(IMPORT)
+        .timeout(IMPORT_TIMEOUT)
         .ok()
         .await
         .map_err(failed)?;
@@ -221,7 +221,7 @@ impl Drop for Copies<'_> {
     }
 }
 
-/// A plain copy beside the archive if it is compressed with gzip, which `ctr` of containerd 1.x does not read.
+/// Decompresses a gzip archive next to the original, because `ctr` from containerd 1.x cannot read gzip.
 async fn decompressed(archive: &Path) -> Result<Option<PathBuf>, Problem> {
     let failed = |error| Problem::new("file", format!("cannot read an image archive: {error}"));
     let mut magic = [0; 2];
@@ -237,17 +237,20 @@ async fn decompressed(archive: &Path) -> Result<Option<PathBuf>, Problem> {
     Tool::new("gzip")
         .args(["--decompress", "--force", "--"])
         .arg(compressed.display().to_string())
-        .timeout(IMPORT)
+        .timeout(IMPORT_TIMEOUT)
         .ok()
         .await?;
     Ok(Some(compressed.with_extension("")))
 }
 
 fn absent(tag: &str) -> Problem {
-    Problem::new("image-absent", format!("imported, but not listed: {tag}"))
-        .at("containerd")
-        .because("the artifact was added under other tags than its archive holds")
-        .next("list the archive's tags and add it again with these")
+    Problem::new(
+        "image-absent",
+        format!("containerd does not list the image {tag} after the import"),
+    )
+    .at("containerd")
+    .because("the artifact was added with tags that its archive does not contain")
+    .next("list the archive's tags and add it again with those tags")
 }
 
 fn stopped(reason: impl std::fmt::Display) -> Problem {

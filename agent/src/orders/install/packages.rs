@@ -21,7 +21,7 @@ use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// What is to be done for the packages of one order.
+/// The source of each package that an order requires.
 #[derive(Debug)]
 pub struct Plan {
     pub ways: BTreeMap<String, Way>,
@@ -29,14 +29,14 @@ pub struct Plan {
     pub files: Vec<ArtifactRef>,
 }
 
-/// Refuses with every package that has no source, before anything is changed.
+/// Fails before anything is changed if a package has no source, and lists all such packages.
 pub fn plan(names: &[String], cluster: &ClusterConfig, offer: &Offer<'_>) -> Result<Plan, Problem> {
     let ways: BTreeMap<String, Way> = names
         .iter()
         .map(|name| (name.clone(), way(name, cluster, offer)))
         .collect();
     let missing: Vec<&Problem> = ways.values().filter_map(as_missing).collect();
-    if let Some(problem) = together(&missing) {
+    if let Some(problem) = merge_problems(&missing) {
         return Err(problem);
     }
     let any = ways.values().any(|way| matches!(way, Way::Artifact(_)));
@@ -57,8 +57,8 @@ fn as_missing(way: &Way) -> Option<&Problem> {
     }
 }
 
-fn together(problems: &[&Problem]) -> Option<Problem> {
-    // The others have a way out of their own.
+fn merge_problems(problems: &[&Problem]) -> Option<Problem> {
+    // Any other problem has its own next step, so it is reported alone.
     let other = problems.iter().find(|it| it.code != "package-missing");
     let first = (*other.or(problems.first())?).clone();
     if problems.len() == 1 || other.is_some() {
@@ -72,9 +72,9 @@ fn together(problems: &[&Problem]) -> Option<Problem> {
     Some(
         Problem::new("package-missing", format!("no source for the packages {names}"))
             .at(names.clone())
-            .because("they are not installed in the asked version, no artifacts hold them, and the cluster file allows no apt source")
+            .because("they are not installed in the required version, no artifact contains them, and the cluster file allows no apt source")
             .next(format!(
-                "quorate artifacts add the .deb files of {names} and of what they depend on, or allow apt sources in the cluster file (install.hostSources, install.apt)"
+                "add the .deb files of {names} and their dependencies with `quorate artifacts add`, or allow apt sources in the cluster file (install.hostSources, install.apt)"
             )),
     )
 }
@@ -109,7 +109,7 @@ fn as_source(way: &Way) -> Option<&String> {
     }
 }
 
-/// Installs what the plan says. Does nothing when all is present.
+/// Installs the planned packages. Does nothing if all are present.
 pub async fn bring(
     context: &Context,
     action: &Install,
@@ -125,7 +125,7 @@ pub async fn bring(
     let names = plan.names();
     let wanted = plan.wanted_files();
     if !names.is_empty() || !wanted.is_empty() {
-        let folder = Folder::new(context)?;
+        let folder = StagingDir::new(context)?;
         let debs = folder.fill(&plan.files, fetches).await?;
         let controls: Vec<Control> = debs.iter().map(|deb| deb.control.clone()).collect();
         let closure = closure(&wanted, &controls, installed);
@@ -167,23 +167,23 @@ fn request(
 
 fn explain(problem: Problem, closure: &Closure, apt: bool) -> Problem {
     if !problem.next.is_empty() {
-        return problem; // of a package source
+        return problem; // A package source error has its own next step.
     }
     if closure.lacking.is_empty() || apt {
-        return problem.next("look at what apt-get says; the order is safe to repeat");
+        return problem.next("fix the error that apt-get reports; it is safe to retry");
     }
     let lacking: Vec<&str> = closure.lacking.iter().map(String::as_str).collect();
     let lacking = lacking.join(", ");
     problem
         .because(format!(
-            "what the packages depend on is neither installed nor among the artifacts: {lacking}"
+            "these dependencies are neither installed nor among the artifacts: {lacking}"
         ))
         .next(format!(
-            "quorate artifacts add the .deb files of {lacking}, or allow apt sources in the cluster file (install.hostSources, install.apt)"
+            "add the .deb files of {lacking} with `quorate artifacts add`, or allow apt sources in the cluster file (install.hostSources, install.apt)"
         ))
 }
 
-/// Checks that every package is there, and holds them if asked. Of a provided name, the provider is held.
+/// Verifies that every package is installed, and holds them if requested. For a virtual package, its provider is held.
 async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Problem> {
     let now = Installed::read().await?;
     let packaged = plan.ways.keys().filter(|name| plan.comes_as_package(name));
@@ -197,25 +197,25 @@ async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Pr
         return Err(Problem::new(
             "package-missing",
             format!(
-                "not installed after the installation: {}",
+                "packages are still missing after the installation: {}",
                 absent.join(", ")
             ),
         )
-        .next("look at /var/log/apt/term.log on the node"));
+        .next("check /var/log/apt/term.log on the node"));
     }
     if !action.hold {
         return Ok(());
     }
-    let loose: Vec<String> = packaged
+    let unheld: Vec<String> = packaged
         .into_iter()
         .filter_map(|name| now.provider(name))
         .filter(|name| !now.held(name))
         .map(str::to_owned)
         .collect();
-    if !loose.is_empty() {
-        context.say(format!("holding {}", loose.join(", ")));
+    if !unheld.is_empty() {
+        context.say(format!("holding {}", unheld.join(", ")));
     }
-    apt::hold(&loose).await
+    apt::hold(&unheld).await
 }
 
 struct Deb {
@@ -223,16 +223,16 @@ struct Deb {
     control: Control,
 }
 
-/// apt takes a file for a package only if its name ends in .deb. Removed with the value; what a killed run left, at the start.
-struct Folder(PathBuf);
+/// A staging directory, because apt accepts only files named `*.deb`. It is removed on drop, and cleared on creation after a crash.
+struct StagingDir(PathBuf);
 
-impl Folder {
+impl StagingDir {
     fn new(context: &Context) -> Result<Self, Problem> {
         let folder = context.paths.state().join("debs");
         files::make_folder(&context.paths.state(), 0o700)?;
         files::remove_tree(&folder)?;
         files::make_folder(&folder, 0o700)?;
-        Ok(Folder(folder))
+        Ok(StagingDir(folder))
     }
 
     async fn fill(
@@ -257,9 +257,9 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for StagingDir {
     fn drop(&mut self) {
-        // What stays is removed by the next run.
+        // If this fails, the next run removes the directory.
         let _ = files::remove_tree(&self.0);
     }
 }
@@ -273,7 +273,7 @@ async fn read_control(path: &Path) -> Result<Control, Problem> {
     Ok(parse_control(&output.stdout))
 }
 
-/// A second name for the cached file, or a copy where the file system has no hard links.
+/// Hard-links the cached file, or copies it if the file system has no hard links.
 fn link(from: &Path, to: &Path) -> Result<(), Problem> {
     std::fs::hard_link(from, to)
         .or_else(|_| std::fs::copy(from, to).map(|_| ()))
@@ -281,5 +281,6 @@ fn link(from: &Path, to: &Path) -> Result<(), Problem> {
 }
 
 fn failed(path: &Path, error: &std::io::Error) -> Problem {
-    Problem::new("file", format!("cannot lay out packages: {error}")).at(path.display().to_string())
+    Problem::new("file", format!("cannot stage the package file: {error}"))
+        .at(path.display().to_string())
 }

@@ -1,5 +1,5 @@
-//! `quorate-agent prepare-host`, which the kubelet's unit runs before each start. Configuration files alone do not hold: other files,
-//! services and module blacklists undo them at boot. This also brings nodes up to date that an earlier release installed.
+//! `quorate-agent prepare-host`, which the kubelet's unit runs before each start. Configuration files are not enough: other files,
+//! services and module blacklists override them at boot. This also updates nodes that an earlier release installed.
 
 use crate::context::{Artifacts, Context, Progress};
 use crate::host::{files, kernel, swap};

@@ -14,7 +14,7 @@ use quorate_proto::v1::{ContainerdConfig, Problem};
 use std::path::Path;
 use std::time::Duration;
 
-/// There from before the file is replaced until containerd runs with it: a run that was killed between finds it.
+/// Exists from before the configuration is replaced until containerd runs with it, so that an interrupted run is detected.
 const DRAFT: &str = "/etc/containerd/config.toml.quorate-draft";
 const CRICTL: &str = "/etc/crictl.yaml";
 const CRICTL_TEXT: &str = "\
@@ -22,51 +22,51 @@ const CRICTL_TEXT: &str = "\
 runtime-endpoint: unix:///run/containerd/containerd.sock
 image-endpoint: unix:///run/containerd/containerd.sock
 ";
-/// containerd loads its plugins in well under a second; a slow disk is given time.
-const ANSWER: Duration = Duration::from_secs(30);
+/// containerd loads its plugins in under a second. The rest allows for a slow disk.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn configure(
     context: &Context,
-    asked: &ContainerdConfig,
+    config: &ContainerdConfig,
     host: &HostConfig,
 ) -> Result<(), Problem> {
     let generation = generation().await?;
     let settings = Settings {
         generation,
-        systemd_cgroup: asked.systemd_cgroup,
-        sandbox_image: asked.sandbox_image.clone(),
-        restrict_oom_score_adj: asked.restrict_oom_score_adj,
+        systemd_cgroup: config.systemd_cgroup,
+        sandbox_image: config.sandbox_image.clone(),
+        restrict_oom_score_adj: config.restrict_oom_score_adj,
     };
-    let text = render(&settings, host, &asked.drop_ins)?;
+    let text = render(&settings, host, &config.drop_ins)?;
     let mode = if host.private { 0o600 } else { 0o644 };
-    let former = write(context, &text, mode).await?;
+    let previous = write(context, &text, mode).await?;
     cni_plugins(context, generation)?;
     super::binaries::enable(context, UNIT).await?;
     let draft = context.paths.at(DRAFT);
     if draft.exists() || service::active_state(UNIT).await? != "active" {
         context.say("restarting containerd");
         if let Err(problem) = restart().await {
-            return Err(step_back(context, former, mode, problem).await);
+            return Err(roll_back(context, previous, mode, problem).await);
         }
         files::remove(&draft)?;
     }
-    answers().await?;
+    check_ready().await?;
     crictl(context)
 }
 
 async fn restart() -> Result<(), Problem> {
     service::restart(UNIT).await?;
-    answers().await
+    check_ready().await
 }
 
-/// A node that runs pods must not stay without its container runtime for a setting that does not work.
-async fn step_back(
+/// Restores the previous configuration, so that a bad setting does not leave the node without a container runtime.
+async fn roll_back(
     context: &Context,
-    former: Option<Vec<u8>>,
+    previous: Option<Vec<u8>>,
     mode: u32,
     problem: Problem,
 ) -> Problem {
-    let Some(text) = former else {
+    let Some(text) = previous else {
         return problem;
     };
     let back = async {
@@ -77,8 +77,8 @@ async fn step_back(
     if back.await.is_err() {
         return problem;
     }
-    context.say(format!("put the former {CONFIG} back"));
-    problem.next("correct the containerd drop-ins in the cluster file or the host's settings; the former configuration is in place again")
+    context.say(format!("restored the previous {CONFIG}"));
+    problem.next("correct kubernetes.containerd.dropIns in the cluster file or the host's settings; the previous configuration was restored")
 }
 
 async fn generation() -> Result<Generation, Problem> {
@@ -89,7 +89,7 @@ async fn generation() -> Result<Generation, Problem> {
         .map_err(|problem| {
             problem
                 .because("containerd is neither installed nor among the packages of this order")
-                .next("add containerd to the packages in the cluster file")
+                .next("add containerd's .deb file with `quorate artifacts add`, or set install.hostSources in the cluster file")
         })?;
     Generation::parse(&output.stdout).ok_or_else(|| {
         Problem::new(
@@ -101,7 +101,7 @@ async fn generation() -> Result<Generation, Problem> {
     })
 }
 
-/// Returns the text that was replaced, if any. containerd itself reads the new file before it replaces the old one.
+/// Returns the replaced text, if any. containerd validates the new file before it replaces the old one.
 async fn write(context: &Context, text: &str, mode: u32) -> Result<Option<Vec<u8>>, Problem> {
     let file = context.paths.at(CONFIG);
     let current = files::read_optional(&file)?;
@@ -110,7 +110,7 @@ async fn write(context: &Context, text: &str, mode: u32) -> Result<Option<Vec<u8
     }
     let draft = context.paths.at(DRAFT);
     files::write_atomic(&draft, text.as_bytes(), mode)?;
-    if let Err(problem) = parses(&draft).await {
+    if let Err(problem) = validate(&draft).await {
         files::remove(&draft)?;
         return Err(problem);
     }
@@ -122,7 +122,7 @@ async fn write(context: &Context, text: &str, mode: u32) -> Result<Option<Vec<u8
     Ok(current)
 }
 
-async fn parses(draft: &Path) -> Result<(), Problem> {
+async fn validate(draft: &Path) -> Result<(), Problem> {
     let output = Tool::new("containerd")
         .args(["--config", &draft.display().to_string(), "config", "dump"])
         .run()
@@ -130,18 +130,18 @@ async fn parses(draft: &Path) -> Result<(), Problem> {
     if output.success() {
         return Ok(());
     }
-    Err(Problem::new("containerd-config", format!("containerd refuses its configuration: {}", last(&output)))
+    Err(Problem::new("containerd-config", format!("containerd rejected its configuration: {}", last_lines(&output)))
         .at(CONFIG)
-        .because("a drop-in of the cluster file or the host's own configuration sets what this containerd does not know")
-        .next("correct that setting; the former configuration is still in place"))
+        .because("kubernetes.containerd.dropIns or the host's own configuration has a setting that this containerd does not support")
+        .next("correct that setting; the previous configuration is still in place"))
 }
 
-fn last(output: &Output) -> String {
+fn last_lines(output: &Output) -> String {
     output.tail(3).join(" | ")
 }
 
-/// Add-ons bring their plugins to /opt/cni/bin. Where containerd takes one folder only, Debian's plugins are copied beside them;
-/// links would not do, as add-ons see that folder from inside a container.
+/// Add-ons install their plugins in /opt/cni/bin. If containerd supports only one directory, Debian's plugins are copied there.
+/// Symlinks would not work, because add-ons see that directory from inside a container.
 fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem> {
     let from = context.paths.at(CNI_DEBIAN);
     if generation
@@ -170,25 +170,25 @@ fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem>
     Ok(())
 }
 
-/// Answers on its socket, and its Kubernetes side has come up.
-async fn answers() -> Result<(), Problem> {
+/// Checks that containerd responds on its socket and that its CRI plugin is running.
+async fn check_ready() -> Result<(), Problem> {
     let silent = |says: String| {
         Problem::new(
             "containerd-silent",
-            format!("containerd does not answer: {says}"),
+            format!("containerd is not responding: {says}"),
         )
         .at("/run/containerd/containerd.sock")
         .next("quorate logs NODE containerd")
     };
     Tool::new("ctr")
         .arg("version")
-        .timeout(ANSWER)
+        .timeout(RESPONSE_TIMEOUT)
         .ok()
         .await
         .map_err(|problem| silent(problem.what))?;
     let plugins = Tool::new("ctr")
         .args(["plugins", "ls"])
-        .timeout(ANSWER)
+        .timeout(RESPONSE_TIMEOUT)
         .ok()
         .await
         .map_err(|problem| silent(problem.what))?;
@@ -196,10 +196,7 @@ async fn answers() -> Result<(), Problem> {
         Some("ok") => Ok(()),
         state => Err(Problem::new(
             "containerd-cri",
-            format!(
-                "containerd's CRI plugin is {}",
-                state.unwrap_or("not there")
-            ),
+            format!("containerd's CRI plugin is {}", state.unwrap_or("missing")),
         )
         .at(CONFIG)
         .because("a drop-in disables it, or one of its settings is invalid")
@@ -207,7 +204,7 @@ async fn answers() -> Result<(), Problem> {
     }
 }
 
-/// `TYPE ID PLATFORMS STATUS` a line: the gRPC service that the kubelet talks to.
+/// Returns the status of the CRI gRPC plugin from lines of `TYPE ID PLATFORMS STATUS`.
 fn cri_state(listing: &str) -> Option<&str> {
     listing.lines().find_map(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -236,7 +233,7 @@ mod tests {
     use crate::testing::context::{Folder, context_under};
 
     #[test]
-    fn the_state_of_the_cri_plugin() {
+    fn parses_the_state_of_the_cri_plugin() {
         let header = "TYPE                            ID       PLATFORMS      STATUS\n";
         let other = "io.containerd.snapshotter.v1    zfs      linux/amd64    skip\n";
         let old = "io.containerd.grpc.v1    cri    linux/amd64    ok\n";
@@ -252,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn debians_plugins_are_copied_once_and_an_add_ons_stay() {
+    fn debian_cni_plugins_are_copied_once_and_overwrite_nothing() {
         let root = tempfile::tempdir().expect("folder");
         let (debian, addons) = (
             root.path().join("usr/lib/cni"),

@@ -1,4 +1,4 @@
-//! Takes the load balancer of a node that leaves down. HAProxy stays installed, with the configuration that it had before.
+//! Stops the load balancer of a node that is being removed. HAProxy stays installed, with its original configuration.
 
 use crate::context::Context;
 use crate::haproxy::{self, CONFIG_FILE, UNIT, history};
@@ -9,13 +9,13 @@ use quorate_proto::v1::Problem;
 pub async fn run(context: &Context) -> Result<(), Problem> {
     let paths = &context.paths;
     if markers::load(paths)?.load_balancer.is_empty() {
-        return Ok(()); // whatever runs there is not ours
+        return Ok(()); // quorate does not manage HAProxy on this node.
     }
-    context.say("taking this node's load balancer down");
+    context.say("stopping this node's load balancer");
     service::stop_and_disable(UNIT).await?;
     history::restore_original(&paths.at(CONFIG_FILE))?;
     files::remove(&paths.at(haproxy::STATE_FILE))?;
-    // Last: what was cut short is gone on with.
+    // Clear the markers last, so that an interrupted removal is resumed.
     markers::update(paths, |marks| {
         marks.load_balancer.clear();
         marks.stopped.clear();

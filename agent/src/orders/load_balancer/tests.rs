@@ -1,4 +1,4 @@
-//! The rendered configuration in the hands of a real HAProxy.
+//! Tests the rendered configuration with a real HAProxy.
 
 use super::*;
 use crate::etcd::testing::unique_network;
@@ -64,17 +64,17 @@ fn full() -> ConfigureLoadBalancer {
 }
 
 #[test]
-fn a_port_of_another_program_is_named_before_anything_changes() {
+fn a_port_in_use_is_reported_before_anything_changes() {
     let root = tempfile::tempdir().expect("folder");
     let paths = Paths::under(root.path());
-    free(&paths, &full()).expect("nobody listens");
+    check_ports_free(&paths, &full()).expect("nobody listens");
     let listens = "0: 00000000:01BB 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n";
     files::write_atomic(&paths.at("/proc/net/tcp"), listens.as_bytes(), 0o644).expect("written");
-    let problem = free(&paths, &full()).expect_err("443 is taken");
+    let problem = check_ports_free(&paths, &full()).expect_err("443 is taken");
     assert!(problem.what.contains("port 443 is in use by"), "{problem}");
 }
 
-/// What a machine of the product has in fixed places, for a process of a test.
+/// Adapts the configuration to an unprivileged process that keeps its files under `folder`.
 fn in_folder(text: &str, folder: &Path) -> String {
     text.lines()
         .filter(|line| {
@@ -101,7 +101,7 @@ fn require_haproxy() {
 }
 
 #[test]
-fn each_kind_of_check() {
+fn renders_each_kind_of_health_check() {
     let text = render(&full(), Family::Both).unwrap();
     for line in [
         "    bind :::6443 v4v6",
@@ -119,7 +119,7 @@ fn each_kind_of_check() {
 }
 
 #[test]
-fn a_change_by_another_hand_shows() {
+fn a_manual_edit_is_detected() {
     let text = render(&full(), Family::Both).unwrap();
     assert_eq!(intact_digest(&text), Some("sha256:0a"));
     assert_eq!(intact_digest(&text.replace("fall 2", "fall 9")), None);
@@ -128,7 +128,7 @@ fn a_change_by_another_hand_shows() {
 }
 
 #[test]
-fn no_value_brings_a_line_of_its_own() {
+fn values_cannot_inject_configuration_lines() {
     const HOSTILE: [&str; 16] = [
         "",
         " ",
@@ -194,7 +194,7 @@ fn no_value_brings_a_line_of_its_own() {
 }
 
 #[tokio::test]
-async fn haproxy_accepts_it_and_says_what_it_does_not() {
+async fn haproxy_accepts_valid_and_explains_invalid_configurations() {
     require_haproxy();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("haproxy.cfg");
@@ -296,7 +296,7 @@ async fn the_running_process_is_observed() {
     assert!(serves(&paths, &order).await);
     assert!(socket::process(&paths).await.unwrap() > 0);
 
-    // A server that is to go takes no more connections, and keeps those that it has.
+    // A draining server accepts no new connections and keeps its existing ones.
     socket::ask(&paths, "set server etcd/n1 state drain")
         .await
         .unwrap();
@@ -312,10 +312,10 @@ async fn the_running_process_is_observed() {
     assert_eq!(edited.problem.unwrap().code, "load-balancer-changed");
 }
 
-/// What a process knows of its servers is there from the beginning of the next one. The server is well all the time, so the next one is told
-/// that it is down: it cannot have found that out by itself.
+/// A new process starts with the server state that the previous one saved. The server stays healthy, so the test marks it as down in
+/// the state file, which is then the only possible source of that state.
 #[tokio::test]
-async fn a_new_process_knows_the_servers_health() {
+async fn a_new_process_loads_the_saved_server_state() {
     require_haproxy();
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
@@ -341,7 +341,7 @@ async fn a_new_process_knows_the_servers_health() {
                 .unwrap(),
         )
     };
-    // HAProxy's own numbers: whether it is up, and failures that are left.
+    // HAProxy's operational state and health counter for the server.
     let health = async || {
         let known = socket::ask(&paths, "show servers state").await.ok()?;
         let server: Vec<&str> = known.lines().nth(2)?.split(' ').collect();
@@ -364,8 +364,8 @@ async fn a_new_process_knows_the_servers_health() {
     let mut server: Vec<&str> = server.split(' ').collect();
     assert_eq!((server[3], server[5], server[12]), ("n1", "2", "3"));
     (server[5], server[12]) = ("0", "0");
-    let told = format!("{head}\n{}\n", server.join(" "));
-    std::fs::write(paths.at(haproxy::STATE_FILE), told).unwrap();
+    let edited = format!("{head}\n{}\n", server.join(" "));
+    std::fs::write(paths.at(haproxy::STATE_FILE), edited).unwrap();
     drop(first);
     std::fs::remove_file(paths.at(socket::SOCKET)).unwrap();
     let _second = start();
@@ -377,5 +377,8 @@ async fn a_new_process_knows_the_servers_health() {
         assert!(since.elapsed() < Duration::from_secs(30));
         tokio::time::sleep(Duration::from_millis(1)).await;
     };
-    assert!(found.starts_with("0 "), "it begins with nothing: {found}");
+    assert!(
+        found.starts_with("0 "),
+        "the saved state was not loaded: {found}"
+    );
 }

@@ -1,20 +1,20 @@
-//! This node's clock against the coordinator's.
+//! Compares this node's clock with the coordinator's.
 //!
-//! Each side is sure of one direction only. An order that comes late, or runs again after a power cut, makes this clock look ahead: so
-//! this side tells that it is behind. A report that comes late makes it look behind: so the coordinator tells that it is ahead.
+//! Each side can prove only one direction. A delayed or rerun order makes this clock look ahead, so the agent detects only that it is
+//! behind. A delayed report makes it look behind, so the coordinator detects only that it is ahead.
 
 use crate::findings::{fatal, ok, warning};
 use quorate_proto::v1::{Finding, Preflight, Problem};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Above this, logs and leases begin to mislead.
-const NOTABLE_MS: i64 = 500;
-/// Above this, certificates made elsewhere may not be valid here yet.
-const TOO_FAR_MS: i64 = 5_000;
+/// A larger offset makes logs and leases misleading.
+const WARNING_OFFSET_MS: i64 = 500;
+/// With a larger offset, certificates issued elsewhere may not be valid here yet.
+const FATAL_OFFSET_MS: i64 = 5_000;
 
 const NAME: &str = "ClockOffset";
 
-/// `arrived` is this clock's time when the order began: other checks wait for silent machines, which is no offset.
+/// `arrived` is the local time when the order started, so that time spent in other checks does not count as an offset.
 pub fn check(action: &Preflight, arrived: SystemTime) -> Finding {
     if action.coordinator_unix_ms <= 0 {
         return ok(NAME, "not measured: the order carries no time");
@@ -32,8 +32,8 @@ fn judge(behind: i64, ahead: i64) -> Finding {
         true => (behind, "behind"),
         false => (ahead, "ahead of"),
     };
-    if offset <= NOTABLE_MS {
-        return ok(NAME, "the clock fits the coordinator's");
+    if offset <= WARNING_OFFSET_MS {
+        return ok(NAME, "the clock matches the coordinator's");
     }
     let problem = Problem::new(
         "clock-offset",
@@ -41,7 +41,7 @@ fn judge(behind: i64, ahead: i64) -> Finding {
     )
     .because("one of the two machines does not synchronize its time")
     .next("install and start chrony or systemd-timesyncd on both");
-    if offset > TOO_FAR_MS {
+    if offset > FATAL_OFFSET_MS {
         fatal(NAME, problem)
     } else {
         warning(NAME, problem)
@@ -55,7 +55,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn each_direction_has_one_that_is_sure_of_it() {
+    fn offsets_are_detected_in_both_directions() {
         for (behind, ahead, expected) in [
             (0, 0, Good),
             (500, 500, Good),
@@ -64,7 +64,7 @@ mod tests {
             (3_600_000, 0, Fatal),
             (0, 501, Warning),
             (0, 5_001, Fatal),
-            // An order of an hour ago, with a clock that is right, and with one that is ahead.
+            // An order from an hour ago, first with a correct clock and then with one that is ahead.
             (-3_600_000, 0, Good),
             (-3_600_000, 7_200_000, Fatal),
             (i64::MIN, i64::MAX, Fatal),
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_that_runs_late_says_nothing_of_the_clock() {
+    fn a_delayed_order_is_not_a_clock_offset() {
         let arrived = UNIX_EPOCH + Duration::from_secs(100);
         for (sent, expected) in [(0, Good), (80_000, Good), (100_000, Good), (110_000, Fatal)] {
             let action = Preflight {

@@ -1,4 +1,4 @@
-//! Disks: how long etcd would wait for one, and how much is free.
+//! Checks disk latency for etcd, and free space.
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::files::nearest_existing;
@@ -8,19 +8,19 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// What one entry of etcd's log takes.
+/// The size of a typical etcd log entry.
 const WRITE_BYTES: usize = 2048;
 const WRITES: usize = 100;
-/// A slow disk is known to be slow before all writes are done.
-const MEASURE: Duration = Duration::from_secs(5);
-/// etcd's own advice for the 99th percentile; at the second figure its heartbeats begin to fail.
+/// Limits the measurement on a slow disk, where fewer writes are enough.
+const MEASUREMENT_LIMIT: Duration = Duration::from_secs(5);
+/// etcd recommends a 99th percentile below `SLOW`. Above `TOO_SLOW`, its heartbeats begin to fail.
 const SLOW: Duration = Duration::from_millis(10);
 const TOO_SLOW: Duration = Duration::from_millis(100);
 const GIB: u64 = 1024 * 1024 * 1024;
 /// The kubelet removes images and evicts pods below this share of free space.
 const EVICTION_PERCENT: u64 = 15;
 
-/// What the disk is to hold.
+/// What the disk will store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Holds {
     Images,
@@ -28,35 +28,37 @@ pub enum Holds {
 }
 
 impl Holds {
-    /// Images of a control plane unpacked, and again while they are imported; a database with its snapshots.
-    fn least(self) -> u64 {
+    /// Enough for the unpacked control plane images plus a copy during import, or for a database and its snapshots.
+    fn minimum(self) -> u64 {
         match self {
             Holds::Images => 2 * GIB,
             Holds::Etcd => GIB,
         }
     }
 
-    fn good(self) -> u64 {
+    fn recommended(self) -> u64 {
         match self {
             Holds::Images => 10 * GIB,
             Holds::Etcd => 4 * GIB,
         }
     }
 
-    fn good_percent(self) -> u64 {
+    fn recommended_percent(self) -> u64 {
         match self {
             Holds::Images => EVICTION_PERCENT,
             Holds::Etcd => 0,
         }
     }
 
-    fn harm(self) -> String {
-        let good = self.good() / GIB;
+    fn consequence(self) -> String {
+        let recommended = self.recommended() / GIB;
         match self {
             Holds::Images => format!(
-                "images and logs need {good} GiB; below {EVICTION_PERCENT} % the kubelet removes images and evicts pods"
+                "images and logs need {recommended} GiB; below {EVICTION_PERCENT} % the kubelet removes images and evicts pods"
             ),
-            Holds::Etcd => format!("etcd stops on a full disk; {good} GiB leave time to act"),
+            Holds::Etcd => {
+                format!("etcd stops on a full disk; {recommended} GiB leave time to act")
+            }
         }
     }
 }
@@ -77,28 +79,28 @@ pub async fn check_latency(folder: PathBuf) -> Finding {
     }
 }
 
-/// A file without a name: it is gone whatever happens.
+/// Writes to an unnamed file, so that nothing is left behind even after a crash.
 fn measure(folder: &Path) -> io::Result<Latency> {
     let mut file = tempfile::tempfile_in(folder)?;
     let entry = [0x5a; WRITE_BYTES];
-    let mut taken = Vec::with_capacity(WRITES);
+    let mut samples = Vec::with_capacity(WRITES);
     let begin = Instant::now();
-    while taken.len() < WRITES && begin.elapsed() < MEASURE {
+    while samples.len() < WRITES && begin.elapsed() < MEASUREMENT_LIMIT {
         let start = Instant::now();
         file.write_all(&entry)?;
         file.sync_data()?;
-        taken.push(start.elapsed());
+        samples.push(start.elapsed());
     }
     Ok(Latency {
-        p99: p99(&mut taken),
-        writes: taken.len(),
+        p99: p99(&mut samples),
+        writes: samples.len(),
     })
 }
 
-fn p99(taken: &mut [Duration]) -> Duration {
-    taken.sort_unstable();
-    let rank = (taken.len() * 99).div_ceil(100);
-    taken
+fn p99(samples: &mut [Duration]) -> Duration {
+    samples.sort_unstable();
+    let rank = (samples.len() * 99).div_ceil(100);
+    samples
         .get(rank.saturating_sub(1))
         .copied()
         .unwrap_or_default()
@@ -114,8 +116,8 @@ fn unmeasured(place: &str, reason: String) -> Finding {
             format!("cannot measure the disk's latency: {reason}"),
         )
         .at(place)
-        .because("the disk is full, or takes no writes")
-        .next("write a file there by hand, and look at `dmesg`"),
+        .because("the disk is full or not writable")
+        .next("try to write a file in that directory, and check `dmesg`"),
     )
 }
 
@@ -131,10 +133,10 @@ fn judge_latency(latency: Latency, place: &str) -> Finding {
     let problem = Problem::new("slow-disk", seen)
         .at(place)
         .because(format!(
-            "etcd wants at most {} ms; a slow or busy disk makes it lose its leader",
+            "etcd needs at most {} ms; a slow or busy disk causes leader elections",
             SLOW.as_millis()
         ))
-        .next("give etcd's data a faster disk, away from other writers");
+        .next("move etcd's data to a faster, dedicated disk");
     if latency.p99 > TOO_SLOW {
         fatal(LATENCY, problem)
     } else {
@@ -158,8 +160,8 @@ pub fn check_space(folder: PathBuf, holds: Holds) -> Finding {
                 format!("cannot read the free space: {error}"),
             )
             .at(place)
-            .because("the file system is damaged, or its server is away")
-            .next("df and `dmesg` on the node tell more"),
+            .because("the file system is damaged, or its server is unreachable")
+            .next("check `df` and `dmesg` on the node"),
         ),
     }
 }
@@ -174,14 +176,14 @@ fn judge_space(holds: Holds, place: &str, free: u64, size: u64) -> Finding {
         tenths / 10,
         tenths % 10
     );
-    if free >= holds.good() && percent >= holds.good_percent() {
+    if free >= holds.recommended() && percent >= holds.recommended_percent() {
         return ok(SPACE, seen);
     }
     let problem = Problem::new("little-space", seen)
         .at(place)
-        .because(holds.harm())
+        .because(holds.consequence())
         .next("free space or enlarge the disk");
-    if free < holds.least() {
+    if free < holds.minimum() {
         fatal(SPACE, problem)
     } else {
         warning(SPACE, problem)
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_percentile_is_of_what_was_measured() {
+    fn p99_is_one_of_the_samples() {
         let mut hundred: Vec<Duration> = (1..=100).rev().map(Duration::from_millis).collect();
         assert_eq!(p99(&mut hundred), Duration::from_millis(99));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Surroundings that get in the way: firewalls, proxies for addresses of the cluster, and name servers that pods cannot use.
+//! Checks for firewalls, proxies that would intercept cluster traffic, and name servers that pods cannot use.
 
 mod packet_filter;
 mod resolver;
@@ -28,7 +28,7 @@ pub async fn check(
         judge_firewall("Firewalld", firewalld),
         judge_firewall("Ufw", ufw),
     ];
-    // Their rules are named by their own names.
+    // The rules of firewalld and ufw are already reported under those names.
     if !firewalld && !ufw {
         findings.push(packet_filter::judge(rules.as_ref()));
     }
@@ -51,7 +51,7 @@ async fn active(unit: &str) -> bool {
     state.is_ok_and(|state| state == "active")
 }
 
-/// Its unit is active even while it filters nothing.
+/// ufw's unit is active even when the firewall is disabled.
 fn ufw_enabled(context: &Context) -> bool {
     let config = std::fs::read_to_string(context.paths.at("/etc/ufw/ufw.conf"));
     config.is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes"))
@@ -66,8 +66,8 @@ fn judge_firewall(name: &str, active: bool) -> Finding {
         name,
         Problem::new("firewall", format!("{program} is active"))
             .at(program)
-            .because("it may drop what the cluster's nodes and pods send each other")
-            .next("open the cluster's ports and the pods' network in it, or stop it"),
+            .because("it may drop traffic between the cluster's nodes and pods")
+            .next("allow the cluster's ports and the pod network in the firewall, or stop it"),
     )
 }
 
@@ -132,18 +132,18 @@ pub(crate) fn judge_proxy(variables: &BTreeMap<String, String>, addresses: &[Str
     let through = through.join(",");
     warning(
         NAME,
-        // The proxy itself may carry a password in its address.
+        // Do not show the proxy's URL, which may contain a password.
         Problem::new(
             "proxy",
             format!("a proxy is set and would be used for {through}"),
         )
         .at("/etc/environment")
-        .because("NO_PROXY does not name them; a proxy cannot reach a cluster's own addresses")
+        .because("NO_PROXY does not list them, and a proxy cannot reach cluster-internal addresses")
         .next(format!("add {through} to NO_PROXY on the node")),
     )
 }
 
-/// By name, by domain, by block that holds the address or the block.
+/// Whether an exception matches the address by name, by domain, or as a CIDR block that contains it.
 fn excepted(address: &str, exceptions: &[&str]) -> bool {
     let block =
         |text: &str| cidr::parse(text).or_else(|| Some(text.parse::<IpAddr>().ok()?.into()));
@@ -165,7 +165,7 @@ mod tests {
     use quorate_proto::v1::Severity::{Ok as Good, Warning};
 
     #[test]
-    fn a_proxy_must_except_the_cluster() {
+    fn no_proxy_must_cover_the_clusters_addresses() {
         let addresses = ["10.80.0.11", "api.example.org", "10.244.0.0/16"].map(str::to_owned);
         for (environment, expected) in [
             ("", Good),

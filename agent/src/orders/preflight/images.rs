@@ -1,4 +1,4 @@
-//! Container images that no artifact holds: they are here already, or have to come from their registries.
+//! Checks that each container image without an artifact is already on the node or has a reachable registry.
 
 use super::reachability::{Answer, connect};
 use crate::containerd::host_config;
@@ -10,20 +10,20 @@ use quorate_proto::v1::{Finding, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::JoinSet;
 
-/// kubeadm's name.
+/// The name of kubeadm's check.
 pub const NAME: &str = "ImagePull";
 const HTTPS: u32 = 443;
-/// Where containerd is told of mirrors, a folder a registry.
+/// containerd's mirror configuration, with one directory per registry.
 const MIRRORS: &str = "/etc/containerd/certs.d";
-/// Where its unit, or every unit, is told of a proxy.
+/// The systemd drop-ins that can set a proxy for containerd.
 const DROP_INS: [&str; 2] = [
     "/etc/systemd/system/containerd.service.d",
     "/etc/systemd/system.conf.d",
 ];
-/// A proxy, or a file that may name one.
-const OF_PROXY: [&str; 2] = ["_proxy=", "environmentfile="];
+/// Matches a proxy variable, or an environment file that may set one.
+const PROXY_HINTS: [&str; 2] = ["_proxy=", "environmentfile="];
 
-/// `registries`: whether the drop-ins of the cluster file tell containerd of registries.
+/// `registries`: whether the cluster file's containerd drop-ins configure registries.
 pub async fn check(paths: &Paths, images: &[String], registries: bool) -> Finding {
     let absent = match images {
         [] => BTreeSet::new(),
@@ -31,15 +31,15 @@ pub async fn check(paths: &Paths, images: &[String], registries: bool) -> Findin
     };
     let named: BTreeSet<&str> = absent.iter().map(|image| registry(image)).collect();
     let named = named.into_iter().map(str::to_owned);
-    let tries: JoinSet<_> = named.map(silence).collect();
-    let silent: BTreeMap<_, _> = tries.join_all().await.into_iter().collect();
-    judge(&absent, &silent, |registry| {
-        registries || leads_around(paths, registry)
+    let tries: JoinSet<_> = named.map(probe_registry).collect();
+    let failures: BTreeMap<_, _> = tries.join_all().await.into_iter().collect();
+    judge(&absent, &failures, |registry| {
+        registries || has_mirror_or_proxy(paths, registry)
     })
 }
 
 /// Why the registry cannot be reached, if so.
-async fn silence(registry: String) -> (String, Option<String>) {
+async fn probe_registry(registry: String) -> (String, Option<String>) {
     let (host, port) = address(&registry);
     let reason = match connect(host, port).await {
         Answer::Accepted => None,
@@ -49,10 +49,10 @@ async fn silence(registry: String) -> (String, Option<String>) {
     (registry, reason)
 }
 
-pub fn absent<'a>(images: &'a [String], there: &BTreeSet<String>) -> BTreeSet<&'a str> {
-    let is_there = |wanted: &str| there.iter().any(|image| is_image(image, wanted));
+pub fn absent<'a>(images: &'a [String], present: &BTreeSet<String>) -> BTreeSet<&'a str> {
+    let is_present = |wanted: &str| present.iter().any(|image| is_image(image, wanted));
     let images = images.iter().map(String::as_str);
-    images.filter(|image| !is_there(image)).collect()
+    images.filter(|image| !is_present(image)).collect()
 }
 
 fn registry(image: &str) -> &str {
@@ -66,14 +66,14 @@ fn address(registry: &str) -> (&str, u32) {
     let named = named.and_then(|(host, port)| Some((host, port.parse().ok()?)));
     match named {
         Some(named) => named,
-        // Where its images really are.
+        // Docker Hub serves its images from this host.
         None if registry == "docker.io" => ("registry-1.docker.io", HTTPS),
         None => (registry, HTTPS),
     }
 }
 
-/// Whether containerd may get there where we do not: by a mirror or by a proxy.
-fn leads_around(paths: &Paths, registry: &str) -> bool {
+/// Whether containerd may reach the registry through a mirror or a proxy.
+fn has_mirror_or_proxy(paths: &Paths, registry: &str) -> bool {
     let config = host_config::current(paths);
     let folders = config.config_path().unwrap_or_else(|| MIRRORS.to_owned());
     let describes = |folder: &str| {
@@ -93,31 +93,31 @@ fn has_proxy(paths: &Paths) -> bool {
     let mut texts = files.filter_map(|file| std::fs::read_to_string(file.path()).ok());
     texts.any(|text| {
         let text = text.to_lowercase();
-        OF_PROXY.iter().any(|it| text.contains(it))
+        PROXY_HINTS.iter().any(|it| text.contains(it))
     })
 }
 
-/// `silent`: each registry, and why it cannot be reached.
+/// `failures`: each registry and, if it is unreachable, the reason.
 fn judge(
     absent: &BTreeSet<&str>,
-    silent: &BTreeMap<String, Option<String>>,
-    leads_around: impl Fn(&str) -> bool,
+    failures: &BTreeMap<String, Option<String>>,
+    has_mirror_or_proxy: impl Fn(&str) -> bool,
 ) -> Finding {
     if absent.is_empty() {
-        return ok(NAME, "all images are here or among the artifacts");
+        return ok(NAME, "all images are on the node or among the artifacts");
     }
-    let why = |image: &&str| silent.get(registry(image))?.clone();
+    let why = |image: &&str| failures.get(registry(image))?.clone();
     let missing: Vec<&str> = absent
         .iter()
         .filter(|image| why(image).is_some())
         .copied()
         .collect();
     if missing.is_empty() {
-        let registries: Vec<&str> = silent.keys().map(String::as_str).collect();
+        let registries: Vec<&str> = failures.keys().map(String::as_str).collect();
         let from = registries.join(", ");
         return ok(NAME, format!("{} images come from {from}", absent.len()));
     }
-    let reasons: Vec<String> = silent
+    let reasons: Vec<String> = failures
         .iter()
         .filter_map(|(registry, why)| Some(format!("{registry}: {}", why.as_ref()?)))
         .collect();
@@ -126,19 +126,22 @@ fn judge(
         format!("no source for the images {}", missing.join(", ")),
     )
     .at(reasons.join("; "));
-    if missing.iter().all(|image| leads_around(registry(image))) {
+    if missing
+        .iter()
+        .all(|image| has_mirror_or_proxy(registry(image)))
+    {
         return warning(
             NAME,
             problem
-                .because("no artifact holds them, and their registry is not reached directly; containerd is told of another way, by a mirror or a proxy")
-                .next("nothing, if that has them"),
+                .because("no artifact contains them, and their registry is not directly reachable, but containerd has a mirror or a proxy configured")
+                .next("no action is needed if the mirror or proxy serves these images"),
         );
     }
     fatal(
         NAME,
         problem
-            .because("no artifact holds them, and their registry does not answer this node")
-            .next("save them where there is a network (`docker save`, `ctr images export`; `kubeadm config images list` names kubeadm's own) and run `quorate artifacts add FOLDER`"),
+            .because("no artifact contains them, and this node cannot reach their registry")
+            .next("save them on a machine with network access (`docker save`, `ctr images export`; `kubeadm config images list` lists kubeadm's images) and run `quorate artifacts add FOLDER`"),
     )
 }
 
@@ -148,7 +151,7 @@ mod tests {
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
-    fn what_is_neither_here_nor_to_be_had_is_named_at_once() {
+    fn all_unavailable_images_are_reported_together() {
         const ETCD: &str = "registry.k8s.io/etcd";
         const CNI: &str = "docker.io/flannel/flannel:v1";
         let away = || Some("no route".to_owned());
@@ -162,12 +165,12 @@ mod tests {
             ((&[ETCD, CNI], [away(), away()], "docker.io", &[CNI]), Fatal),
         ];
         for ((absent, [kubernetes, docker], around, named), expected) in table {
-            let silent = [("registry.k8s.io", kubernetes), ("docker.io", docker)];
-            let silent = silent.map(|(registry, why)| (registry.to_owned(), why));
-            let silent = BTreeMap::from(silent);
+            let failures = [("registry.k8s.io", kubernetes), ("docker.io", docker)];
+            let failures = failures.map(|(registry, why)| (registry.to_owned(), why));
+            let failures = BTreeMap::from(failures);
             let absent = absent.iter().copied().collect();
-            let finding = judge(&absent, &silent, |registry| registry == around);
-            assert_eq!(finding.severity(), expected, "{absent:?} {silent:?}");
+            let finding = judge(&absent, &failures, |registry| registry == around);
+            assert_eq!(finding.severity(), expected, "{absent:?} {failures:?}");
             let what = finding.problem.expect("problem").what;
             assert!(named.iter().all(|image| what.contains(image)), "{what}");
         }
@@ -175,8 +178,8 @@ mod tests {
 
     #[test]
     fn images_that_containerd_has_are_not_absent() {
-        let there = ["registry.k8s.io/etcd:3.5.24-0", "docker.io/a/b:v1"].map(str::to_owned);
-        let there = BTreeSet::from(there);
+        let present = ["registry.k8s.io/etcd:3.5.24-0", "docker.io/a/b:v1"].map(str::to_owned);
+        let present = BTreeSet::from(present);
         let images = [
             "registry.k8s.io/etcd",
             "docker.io/a/b:v1",
@@ -184,13 +187,13 @@ mod tests {
         ];
         let images = images.map(str::to_owned);
         assert_eq!(
-            absent(&images, &there),
+            absent(&images, &present),
             BTreeSet::from(["docker.io/a/b:v2"])
         );
     }
 
     #[test]
-    fn registries_are_found_where_they_are() {
+    fn an_image_name_gives_its_registry_address() {
         for (image, expected) in [
             ("registry.k8s.io/etcd:3", ("registry.k8s.io", 443)),
             ("10.0.0.9:5000/a/b:v1", ("10.0.0.9", 5000)),
@@ -201,10 +204,10 @@ mod tests {
     }
 
     #[test]
-    fn mirrors_and_proxies_lead_around() {
+    fn mirrors_and_proxies_are_detected() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
-        let around = || leads_around(&paths, "registry.k8s.io");
+        let around = || has_mirror_or_proxy(&paths, "registry.k8s.io");
         assert!(!around());
         std::fs::create_dir_all(paths.at(MIRRORS).join("docker.io")).expect("folder");
         assert!(!around());

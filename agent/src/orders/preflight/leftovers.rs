@@ -1,4 +1,4 @@
-//! What an earlier cluster left on this machine.
+//! Checks for files and services that an earlier cluster left on this machine.
 
 use super::role::Role;
 use crate::context::Context;
@@ -12,15 +12,15 @@ use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Marks, Problem};
 use std::path::Path;
 
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
-/// The data and the configuration of a member of the etcd distribution. Debian's own etcd data beside them is no obstacle.
+/// The data and configuration of a member of the etcd distribution. Data from Debian's own etcd next to them does not conflict.
 const ETCD_DATA: &str = "/var/lib/etcd/quorate";
 const ETCD_CONFIGURATION: &str = "/etc/quorate/etcd";
 /// etcd keeps all of its data in this entry of its data directory, and ignores others such as lost+found.
 const MEMBER: &[&str] = &["member"];
 const MEMBER_CONFIGURATION: &[&str] = &["etcd.env", "pki/ca.crt", "pki/ca.key"];
 const CNI: &str = "/etc/cni/net.d";
-/// How the files end that containerd reads there. Packages put others there, to keep the folder.
-const CNI_READ: [&str; 3] = [".conf", ".conflist", ".json"];
+/// The extensions of the files that containerd reads there. Packages add other files as placeholders.
+const CNI_EXTENSIONS: [&str; 3] = [".conf", ".conflist", ".json"];
 /// Where kubeadm looks for container runtimes.
 const SOCKETS: [&str; 3] = [
     "/run/containerd/containerd.sock",
@@ -29,10 +29,10 @@ const SOCKETS: [&str; 3] = [
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Place {
+enum Leftover {
     /// Must not exist.
     File(String),
-    /// Must not hold any of these paths.
+    /// Must not contain any of these paths.
     Folder(String, &'static [&'static str]),
 }
 
@@ -44,7 +44,7 @@ pub async fn check(
     documents: &Documents,
 ) -> Vec<Finding> {
     let paths = &context.paths;
-    let mut findings = vec![judge_mark(&marks.cluster_id, &cluster.id, &paths.marks())];
+    let mut findings = vec![judge_marker(&marks.cluster_id, &cluster.id, &paths.marks())];
     if role.load_balancer && marks.load_balancer.is_empty() {
         let config = files::read(&paths.at(haproxy::CONFIG_FILE)).unwrap_or_default();
         let state = service::active_state(haproxy::UNIT).await;
@@ -57,7 +57,7 @@ pub async fn check(
     }
     for place in places(role, documents) {
         let found = found(paths, &place);
-        findings.push(judge_place(&place, &found));
+        findings.push(judge_leftover(&place, &found));
     }
     if role.containers() {
         findings.push(judge_cni(&networks(paths)));
@@ -69,11 +69,11 @@ pub async fn check(
     findings
 }
 
-/// `file`: where the mark is. Nothing but a reset by quorate takes it away, which a cluster that is gone does not order any more.
-fn judge_mark(mark: &str, cluster: &str, file: &Path) -> Finding {
+/// `file` holds the marker. Only a reset by quorate removes it, so it must be removed by hand if that cluster no longer exists.
+fn judge_marker(mark: &str, cluster: &str, file: &Path) -> Finding {
     const NAME: &str = "OtherCluster";
     if mark.is_empty() || mark == cluster {
-        return ok(NAME, "this node is no part of another cluster");
+        return ok(NAME, "this node is not part of another cluster");
     }
     fatal(
         NAME,
@@ -81,17 +81,17 @@ fn judge_mark(mark: &str, cluster: &str, file: &Path) -> Finding {
             "other-cluster",
             format!("this node is part of the cluster {mark}"),
         )
-        .because("it was not reset: it has not left that cluster, or was away when it did")
+        .because("it was not reset: it was never removed from that cluster, or was unreachable during its removal")
         .next(format!(
-            "where that cluster is managed: quorate node remove NAME; if it is gone, on this node: `kubeadm reset` or stop its etcd, then rm {} ({RESET_WARNING})",
+            "on that cluster's coordinator: quorate node remove NAME; if the cluster no longer exists, on this node: `kubeadm reset` or stop its etcd, then rm {} ({RESET_WARNING})",
             file.display()
         )),
     )
 }
 
-fn places(role: Role, documents: &Documents) -> Vec<Place> {
-    let file = |path: &str| Place::File(path.to_owned());
-    let folder = |path: &str, names| Place::Folder(path.to_owned(), names);
+fn places(role: Role, documents: &Documents) -> Vec<Leftover> {
+    let file = |path: &str| Leftover::File(path.to_owned());
+    let folder = |path: &str, names| Leftover::Folder(path.to_owned(), names);
     let mut places = Vec::new();
     if role.containers() {
         places.push(file(KUBELET_CONF));
@@ -105,7 +105,7 @@ fn places(role: Role, documents: &Documents) -> Vec<Place> {
                 "kube-scheduler",
                 "etcd",
             ]
-            .map(|pod| Place::File(format!("/etc/kubernetes/manifests/{pod}.yaml"))),
+            .map(|pod| Leftover::File(format!("/etc/kubernetes/manifests/{pod}.yaml"))),
         );
         places.push(folder(documents.etcd_data(), MEMBER));
     } else if role.containers() {
@@ -118,11 +118,11 @@ fn places(role: Role, documents: &Documents) -> Vec<Place> {
     places
 }
 
-/// The file itself, or what is in the way in the directory.
-fn found(paths: &Paths, place: &Place) -> Vec<String> {
+/// Returns the conflicting file, or the conflicting entries of the directory.
+fn found(paths: &Paths, place: &Leftover) -> Vec<String> {
     match place {
-        Place::File(path) => existing(paths, &[path]),
-        Place::Folder(path, names) => existing(&Paths::under(paths.at(path)), names),
+        Leftover::File(path) => existing(paths, &[path]),
+        Leftover::Folder(path, names) => existing(&Paths::under(paths.at(path)), names),
     }
 }
 
@@ -133,18 +133,18 @@ fn existing(paths: &Paths, places: &[&str]) -> Vec<String> {
 
 fn networks(paths: &Paths) -> Vec<String> {
     let mut names = files::entries(&paths.at(CNI)).unwrap_or_default();
-    names.retain(|name| CNI_READ.iter().any(|ending| name.ends_with(ending)));
+    names.retain(|name| CNI_EXTENSIONS.iter().any(|ending| name.ends_with(ending)));
     names
 }
 
-fn judge_place(place: &Place, found: &[String]) -> Finding {
+fn judge_leftover(place: &Leftover, found: &[String]) -> Finding {
     let (name, path, what) = match place {
-        Place::File(path) => (
+        Leftover::File(path) => (
             of_path("FileAvailable", path),
             path,
             format!("{path} exists"),
         ),
-        Place::Folder(path, _) => {
+        Leftover::Folder(path, _) => {
             let what = format!("{path} is not empty: {}", found.join(", "));
             (of_path("DirAvailable", path), path, what)
         }
@@ -157,7 +157,7 @@ fn judge_place(place: &Place, found: &[String]) -> Finding {
         Problem::new("leftover", what)
             .at(path.clone())
             .because("this machine was part of another cluster")
-            .next(format!("if nothing of it is needed: `kubeadm reset` or stop its etcd, then remove what is named here; {RESET_WARNING}")),
+            .next(format!("if that cluster's data is no longer needed, run `kubeadm reset` or stop its etcd, then remove this path; {RESET_WARNING}")),
     )
 }
 
@@ -192,10 +192,10 @@ fn judge_cni(files: &[String]) -> Finding {
         NAME,
         Problem::new(
             "leftover-cni",
-            format!("{CNI} holds a pod network's configuration: {}", files.join(", ")),
+            format!("{CNI} contains a pod network configuration: {}", files.join(", ")),
         )
         .at(CNI)
-        .because("an earlier cluster or podman left it; the first file by name wins over the new network's")
+        .because("an earlier cluster or podman left it; the file that sorts first takes precedence over the new network's file")
         .next("remove the files unless they are meant for this cluster"),
     )
 }
@@ -214,7 +214,7 @@ fn judge_sockets(sockets: &[String]) -> Finding {
             )
             .at("/run")
             .because("kubeadm cannot choose among them; quorate uses containerd")
-            .next("remove the others"),
+            .next("remove the other container runtimes"),
         ),
     }
 }
@@ -222,18 +222,18 @@ fn judge_sockets(sockets: &[String]) -> Finding {
 fn judge_kubelet(active: bool, configured: bool) -> Finding {
     const NAME: &str = "RunningKubelet";
     if !(active && configured) {
-        return ok(NAME, "no kubelet of another cluster runs");
+        return ok(NAME, "no kubelet of another cluster is running");
     }
     fatal(
         NAME,
         Problem::new(
             "other-kubelet",
-            "a kubelet that belongs to another cluster runs",
+            "a kubelet that belongs to another cluster is running",
         )
         .at(KUBELET_CONF)
-        .because("this machine is a node of a cluster that quorate did not make")
+        .because("this machine is a node of a cluster that quorate did not create")
         .next(format!(
-            "remove it from there: drain, delete the node, `kubeadm reset`; {RESET_WARNING}"
+            "remove it from that cluster: drain it, delete its Node object and run `kubeadm reset`; {RESET_WARNING}"
         )),
     )
 }
@@ -252,12 +252,12 @@ mod tests {
         let places = places(role, &Documents::default());
         places
             .iter()
-            .map(|place| judge_place(place, &[]).name)
+            .map(|place| judge_leftover(place, &[]).name)
             .collect()
     }
 
     #[test]
-    fn each_role_has_its_places() {
+    fn each_role_checks_its_own_paths() {
         assert_eq!(
             names(control_plane()),
             [
@@ -285,8 +285,8 @@ mod tests {
     fn a_data_directory_is_a_leftover_only_with_etcd_data() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
-        let place = Place::Folder("/var/lib/etcd".into(), MEMBER);
-        let severity = || judge_place(&place, &found(&paths, &place)).severity();
+        let place = Leftover::Folder("/var/lib/etcd".into(), MEMBER);
+        let severity = || judge_leftover(&place, &found(&paths, &place)).severity();
         assert_eq!(severity(), Good);
         for other in ["lost+found", "default/member", "backups"] {
             fs::create_dir_all(paths.at("/var/lib/etcd").join(other)).expect("folder");
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_what_containerd_reads() {
+    fn only_files_that_containerd_reads_count_as_networks() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
         fs::create_dir_all(paths.at(CNI)).expect("folder");
@@ -308,12 +308,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_advised_frees_a_node_of_another_cluster() {
+    fn the_next_step_frees_a_node_from_another_cluster() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
         let judge = || {
             let mark = markers::load(&paths).expect("marks").cluster_id;
-            judge_mark(&mark, "ours", &paths.marks())
+            judge_marker(&mark, "ours", &paths.marks())
         };
         markers::update(&paths, |marks| marks.cluster_id = "theirs".into()).expect("marked");
         let next = judge().problem.expect("a problem").next;
@@ -326,9 +326,9 @@ mod tests {
     }
 
     #[test]
-    fn marks_runtimes_networks_and_kubelets() {
+    fn judges_markers_runtimes_networks_and_kubelets() {
         for (mark, expected) in [("", Good), ("ours", Good), ("theirs", Fatal)] {
-            let finding = judge_mark(mark, "ours", Path::new("marks.json"));
+            let finding = judge_marker(mark, "ours", Path::new("marks.json"));
             assert_eq!(finding.severity(), expected, "{mark}");
         }
         let some = |count: usize| vec!["x".to_owned(); count];

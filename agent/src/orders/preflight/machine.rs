@@ -1,4 +1,4 @@
-//! The machine itself: user, processors, memory, swap, operating system.
+//! Checks the agent's user, CPUs, memory, swap and operating system.
 
 use super::role::Role;
 use crate::context::Context;
@@ -7,9 +7,9 @@ use crate::host::swap;
 use crate::kubeadm::user_settings::Documents;
 use quorate_proto::v1::{Finding, Problem};
 
-/// kubeadm's least for a control plane.
-const LEAST_CPUS: usize = 2;
-const LEAST_MEMORY_MB: u64 = 1700;
+/// kubeadm's minimum for a control plane.
+const MIN_CPUS: usize = 2;
+const MIN_MEMORY_MB: u64 = 1700;
 
 pub fn check(context: &Context, role: Role, documents: &Documents) -> Vec<Finding> {
     let read = |path: &str| std::fs::read_to_string(context.paths.at(path)).unwrap_or_default();
@@ -46,16 +46,16 @@ fn judge_user(root: bool) -> Finding {
 
 fn judge_cpus(cpus: usize) -> Finding {
     const NAME: &str = "NumCPU";
-    if cpus >= LEAST_CPUS {
-        return ok(NAME, format!("{cpus} processors"));
+    if cpus >= MIN_CPUS {
+        return ok(NAME, format!("{cpus} CPUs"));
     }
     fatal(
         NAME,
         Problem::new(
             "few-cpus",
-            format!("{cpus} processor, a control plane needs {LEAST_CPUS}"),
+            format!("this node has {cpus} CPU, but a control plane needs {MIN_CPUS}"),
         )
-        .next("give the machine more processors, or name NumCPU in ignore_preflight_errors"),
+        .next("give the machine more CPUs, or add NumCPU to ignorePreflightErrors"),
     )
 }
 
@@ -72,22 +72,22 @@ fn judge_memory(megabytes: Option<u64>) -> Finding {
     match megabytes {
         None => warning(
             NAME,
-            Problem::new("memory-unknown", "cannot read the size of the memory")
+            Problem::new("memory-unknown", "cannot read the amount of memory")
                 .at("/proc/meminfo"),
         ),
-        Some(size) if size >= LEAST_MEMORY_MB => ok(NAME, format!("{size} MB of memory")),
+        Some(size) if size >= MIN_MEMORY_MB => ok(NAME, format!("{size} MB of memory")),
         Some(size) => fatal(
             NAME,
             Problem::new(
                 "little-memory",
-                format!("{size} MB of memory, a control plane needs {LEAST_MEMORY_MB} MB"),
+                format!("this node has {size} MB of memory, but a control plane needs {MIN_MEMORY_MB} MB"),
             )
-            .next("give the machine more memory, or name Mem in ignore_preflight_errors"),
+            .next("give the machine more memory, or add Mem to ignorePreflightErrors"),
         ),
     }
 }
 
-/// Before the order install, swap is only announced to go; after it, it has come back.
+/// Swap is a warning before the installation, which turns it off. Afterwards it is fatal, because something turned it on again.
 pub fn judge_swap(devices: &[String], allowed: bool, installed: bool) -> Finding {
     const NAME: &str = "Swap";
     if devices.is_empty() {
@@ -114,8 +114,8 @@ pub fn judge_swap(devices: &[String], allowed: bool, installed: bool) -> Finding
         warning(
             NAME,
             problem
-                .because("the kubelet does not start beside swap")
-                .next("nothing to do: installing turns it off, now and after a reboot"),
+                .because("the kubelet does not start while swap is on")
+                .next("no action is needed; the installation turns swap off permanently"),
         )
     }
 }
@@ -146,7 +146,7 @@ fn judge_os(release: &str) -> Finding {
         NAME,
         Problem::new("os-untested", format!("the operating system is {name}"))
             .at("/etc/os-release")
-            .because("quorate is made for Debian and systems like it; packages come through apt and dpkg")
+            .because("quorate supports Debian and its derivatives, and installs packages with apt and dpkg")
             .next("use Debian or Ubuntu"),
     )
 }
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn processors_memory_and_user() {
+    fn judges_cpus_memory_and_user() {
         for (cpus, expected) in [(1, Fatal), (2, Good), (64, Good)] {
             assert_eq!(severity(&judge_cpus(cpus)), expected, "{cpus}");
         }
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn swap_is_fatal_only_once_it_should_be_gone() {
+    fn swap_is_fatal_only_after_the_installation() {
         let on = ["/dev/sda2".to_owned()];
         for (devices, allowed, installed, expected) in [
             (&on[..0], false, false, Good),
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn debian_and_its_children_are_known() {
+    fn debian_and_its_derivatives_are_supported() {
         for (release, expected) in [
             ("PRETTY_NAME=\"Debian GNU/Linux 12\"\nID=debian\n", Good),
             ("ID=ubuntu\nID_LIKE=debian\n", Good),

@@ -1,4 +1,4 @@
-//! Names and addresses: the node's own and the cluster's endpoint.
+//! Checks the node's name and address, and that the cluster's endpoint resolves.
 
 use crate::findings::{fatal, ok, warning};
 use nix::ifaddrs::getifaddrs;
@@ -6,8 +6,8 @@ use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// A resolver with an unreachable server needs this long to say so.
-const RESOLVE: Duration = Duration::from_secs(10);
+/// A resolver with an unreachable server takes this long to fail.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest DNS name.
 const NAME_BYTES: usize = 253;
 
@@ -38,9 +38,9 @@ fn addresses() -> Vec<IpAddr> {
         .collect()
 }
 
-/// What a name stands for; empty if it stands for nothing.
+/// Returns the name's addresses, or none if it does not resolve.
 async fn resolve(name: &str) -> Vec<IpAddr> {
-    match tokio::time::timeout(RESOLVE, tokio::net::lookup_host((name, 0))).await {
+    match tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((name, 0))).await {
         Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
         Ok(Err(_)) | Err(_) => Vec::new(),
     }
@@ -67,10 +67,10 @@ fn judge_endpoint(host: &str, found: &[IpAddr]) -> Finding {
         NAME,
         Problem::new(
             "endpoint-unresolved",
-            format!("the cluster's endpoint {host} has no address here"),
+            format!("the cluster's endpoint {host} does not resolve on this node"),
         )
         .at(host)
-        .because("the name is not in DNS or /etc/hosts, or this node's resolver does not answer")
+        .because("the name is not in DNS or /etc/hosts, or this node's resolver is not responding")
         .next(format!(
             "make `getent hosts {host}` work on the node, or use an address as endpoint"
         )),
@@ -106,9 +106,9 @@ fn judge_hostname(node: &str, host: &str, found: &[IpAddr], own: &[IpAddr]) -> F
     if !is_dns_name(node) {
         return fatal(
             NAME,
-            Problem::new("node-name", format!("{node:?} cannot be a node's name"))
+            Problem::new("node-name", format!("{node:?} is not a valid node name"))
                 .at(node)
-                .because("names are lower-case letters, digits, - and ., at most 253")
+                .because("a node name has at most 253 characters: lowercase letters, digits, '-' and '.'")
                 .next("rename the node in the cluster file"),
         );
     }
@@ -117,21 +117,21 @@ fn judge_hostname(node: &str, host: &str, found: &[IpAddr], own: &[IpAddr]) -> F
     };
     if found.is_empty() {
         problem(
-            format!("the node's name {node} has no address here"),
-            "add it to /etc/hosts or DNS; what looks the node up by name does not find it",
+            format!("the node's name {node} does not resolve on this node"),
+            "add it to /etc/hosts or DNS, so that clients can find the node by name",
         )
     } else if !found.iter().any(|address| own.contains(address)) {
         problem(
             format!(
-                "the node's name {node} stands for {}, not for this machine",
+                "the node's name {node} resolves to {}, which is not this machine",
                 join(found)
             ),
             "correct /etc/hosts or DNS",
         )
     } else if host != node {
         problem(
-            format!("this machine calls itself {host}, the cluster file {node}"),
-            "use the machine's own name, or set it with `hostnamectl hostname`",
+            format!("the hostname is {host}, but the cluster file names the node {node}"),
+            "use the hostname in the cluster file, or change it with `hostnamectl hostname`",
         )
     } else {
         ok(NAME, format!("{node} is this machine"))

@@ -1,4 +1,4 @@
-//! Ports that the role needs and another program holds.
+//! Checks that no other process holds the ports that the node's role needs.
 
 use super::role::Role;
 use crate::context::Context;
@@ -8,7 +8,7 @@ use quorate_proto::ports;
 use quorate_proto::v1::{ClusterConfig, Finding, OwnPort, Problem};
 use std::collections::BTreeMap;
 
-/// Port -> what it is for.
+/// The purpose of each required port.
 type Wanted = BTreeMap<u16, Purpose>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub fn check(
     if role.ours {
         return wanted
             .iter()
-            .map(|(port, purpose)| ok(name(*port), format!("{purpose}: this node's own")))
+            .map(|(port, purpose)| ok(name(*port), format!("{purpose}: used by this cluster")))
             .collect();
     }
     let holder = holders(&context.paths);
@@ -85,14 +85,14 @@ fn judge(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
         return warning(
             name(port),
             problem
-                .because("HAProxy runs here already, and gets another configuration")
-                .next("nothing, if it may; the file of before is kept beside the new one"),
+                .because("HAProxy is already running on this node, and its configuration will be replaced")
+                .next("no action is needed if that is intended; the previous file is kept next to the new one"),
         );
     }
     fatal(
         name(port),
         problem
-            .because("another cluster or service runs on this machine")
+            .because("another cluster or service is running on this machine")
             .next("stop and disable it, or use another machine"),
     )
 }

@@ -12,12 +12,12 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// A connection across a slow network, with one lost packet sent again.
-const CONNECT: Duration = Duration::from_secs(3);
-/// The second server for names is asked after five seconds.
-const LOOK_UP: Duration = Duration::from_secs(8);
-/// Connections tried at once: a large cluster is through in seconds, a firewall sees no scan.
-const AT_ONCE: usize = 32;
+/// Allows for a slow network and one retransmission.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The resolver tries the second name server after five seconds.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Enough to check a large cluster in seconds, without looking like a port scan to a firewall.
+const MAX_CONCURRENT: usize = 32;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
@@ -27,14 +27,14 @@ pub enum Answer {
 }
 
 pub async fn check(peers: &[PeerPort]) -> Vec<Finding> {
-    let gate = Arc::new(Semaphore::new(AT_ONCE));
+    let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT));
     let mut tries = JoinSet::new();
     for peer in peers {
-        let (peer, gate) = (peer.clone(), gate.clone());
+        let (peer, semaphore) = (peer.clone(), semaphore.clone());
         tries.spawn(async move {
-            let turn = gate.acquire_owned().await;
+            let permit = semaphore.acquire_owned().await;
             let answer = connect(&peer.address, peer.port).await;
-            drop(turn);
+            drop(permit);
             judge(&peer, &answer)
         });
     }
@@ -43,17 +43,17 @@ pub async fn check(peers: &[PeerPort]) -> Vec<Finding> {
     findings
 }
 
-/// A name stands for all of its addresses. They are tried at once, as programs do: where IPv6 leads nowhere, IPv4 may get through.
+/// Tries all of the host's addresses concurrently, as real clients do, because IPv4 may work where IPv6 does not.
 pub async fn connect(host: &str, port: u32) -> Answer {
     let Ok(port) = u16::try_from(port) else {
-        return Answer::Silent(format!("{port} is no port"));
+        return Answer::Silent(format!("{port} is not a valid port"));
     };
-    let addresses = match timeout(LOOK_UP, lookup_host((host, port))).await {
+    let addresses = match timeout(RESOLVE_TIMEOUT, lookup_host((host, port))).await {
         Ok(Ok(addresses)) => addresses,
         Ok(Err(error)) => return Answer::Silent(error.to_string()),
         Err(_) => {
-            let within = LOOK_UP.as_secs();
-            return Answer::Silent(format!("{host} is not found within {within} s"));
+            let within = RESOLVE_TIMEOUT.as_secs();
+            return Answer::Silent(format!("{host} did not resolve within {within} s"));
         }
     };
     let mut tries: JoinSet<Answer> = addresses.map(dial).collect();
@@ -69,11 +69,11 @@ pub async fn connect(host: &str, port: u32) -> Answer {
 }
 
 async fn dial(address: SocketAddr) -> Answer {
-    match timeout(CONNECT, TcpStream::connect(address)).await {
+    match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(_)) => Answer::Accepted,
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Answer::Refused,
         Ok(Err(error)) => Answer::Silent(error.to_string()),
-        Err(_) => Answer::Silent(format!("no answer within {} s", CONNECT.as_secs())),
+        Err(_) => Answer::Silent(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())),
     }
 }
 
@@ -85,7 +85,7 @@ fn judge(peer: &PeerPort, answer: &Answer) -> Finding {
     };
     let target = format!("{place} ({}) of {}", peer.purpose, peer.node);
     match answer {
-        Answer::Accepted => ok(name, format!("{target} accepts")),
+        Answer::Accepted => ok(name, format!("{target} accepts connections")),
         Answer::Refused if !peer.required => {
             ok(name, format!("{target} is reachable, nothing listens there yet"))
         }
@@ -93,7 +93,7 @@ fn judge(peer: &PeerPort, answer: &Answer) -> Finding {
             name,
             Problem::new("peer-refused", format!("{target} refuses connections"))
                 .at(target)
-                .because("the service there is down or listens on another address, or a firewall rejects")
+                .because("the service there is down or listens on another address, or a firewall rejects the connection")
                 .next("start the service on that node"),
         ),
         Answer::Silent(reason) => {
@@ -104,13 +104,13 @@ fn judge(peer: &PeerPort, answer: &Answer) -> Finding {
                     name,
                     problem
                         .because("a firewall drops the packets, there is no route, or the machine is down")
-                        .next(format!("let TCP port {} through from this node", peer.port)),
+                        .next(format!("allow TCP port {} from this node", peer.port)),
                 ),
                 true => warning(
                     name,
                     problem
-                        .because("its machine is away, or the address comes up with the cluster only")
-                        .next("nothing, if that is so"),
+                        .because("the machine is down, or the address exists only once the cluster is running")
+                        .next("no action is needed if that is expected"),
                 ),
             }
         }
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn refusal_is_an_answer_silence_is_not() {
+    fn a_refusal_proves_reachability_but_a_timeout_does_not() {
         for (required, answer, expected) in [
             (false, Answer::Accepted, Good),
             (true, Answer::Accepted, Good),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn real_connections_are_told_apart() {
+    async fn distinguishes_open_closed_and_unreachable_ports() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("listener");
         let open = u32::from(listener.local_addr().expect("address").port());
         let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("listener");

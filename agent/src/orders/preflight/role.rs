@@ -1,4 +1,4 @@
-//! What this node is to be, and how far it is already.
+//! The node's desired role, and how far its setup has progressed.
 
 use quorate_proto::v1::{ClusterConfig, Distribution, Marks, NodeConfig};
 
@@ -8,9 +8,9 @@ pub struct Role {
     pub member: bool,
     pub worker: bool,
     pub load_balancer: bool,
-    /// Part of this cluster already: its own files and ports are no obstacle.
+    /// The node already belongs to this cluster, so its own files and ports are not conflicts.
     pub ours: bool,
-    /// The order install has run: what it sets must be set by now.
+    /// The installation has run, so its settings must be in effect.
     pub installed: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Whether the wanted packages can be had, and whether what is installed fits the cluster's version.
+//! Checks that the required packages are available, and that the installed software is compatible with the cluster's version.
 
 mod containerd_unit;
 
@@ -43,7 +43,7 @@ pub async fn check(
         None => check_packages(role, cluster, &action.wanted_packages, &offer).await,
         Some(problem) => vec![fatal(
             "Packages",
-            problem.because("this is no Debian system"),
+            problem.because("this is not a Debian-based system"),
         )],
     };
     if role.containers() {
@@ -85,8 +85,8 @@ async fn check_packages(
         .collect()
 }
 
-/// Whether the installation puts the cluster's kubelet in the place of one that is there now. A program takes the place of a program,
-/// a package that of an older package.
+/// Whether the installation replaces the current kubelet with the cluster's version. A binary replaces a binary, and a package
+/// replaces an older package.
 fn replaces_kubelet(cluster: &ClusterConfig, offer: &Offer<'_>) -> bool {
     const NAME: &str = "kubelet";
     let package = offer.installed.version(NAME);
@@ -100,19 +100,19 @@ fn replaces_kubelet(cluster: &ClusterConfig, offer: &Offer<'_>) -> bool {
     }
 }
 
-/// Without a source installing would fail, after other nodes were changed.
+/// A missing source is fatal here, because the installation would fail after other nodes had already been changed.
 fn judge_package(package: &str, way: Way) -> Finding {
     let name = format!("Package-{package}");
     match way {
         Way::Present => ok(name, "installed"),
         Way::Artifact(_) => ok(name, "among the artifacts"),
-        Way::Binary => ok(name, "among the artifacts, as a program"),
+        Way::Binary => ok(name, "among the artifacts, as a binary"),
         Way::Source(source) => ok(name, format!("from the apt source: {source}")),
         Way::Missing(problem) => fatal(name, problem),
     }
 }
 
-/// The word of its own version line, if the program is there.
+/// Parses word number `word` of the tool's version output. Returns `None` if the tool is missing.
 async fn version_of(tool: &str, arguments: &[&str], word: usize) -> Option<(u32, u32, u32)> {
     let run = Tool::new(tool).args(arguments.iter().copied()).ok().await;
     numbers(run.ok()?.stdout.split_whitespace().nth(word)?)
@@ -196,12 +196,12 @@ fn judge_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u3
         NAME,
         Problem::new(
             "kubelet-version",
-            format!("kubelet {shown} does not fit the cluster's v{major}.{minor}.{patch}"),
+            format!("kubelet {shown} is incompatible with the cluster's v{major}.{minor}.{patch}"),
         )
         .because(format!(
             "a kubelet may not be newer than the API server, nor more than {KUBELET_SKEW} minor versions older"
         ))
-        .next("deliver the cluster's version as a package or an artifact, or remove the installed one"),
+        .next("provide the cluster's version as a package or an artifact, or remove the installed one"),
     )
 }
 
@@ -219,7 +219,7 @@ fn judge_containerd(
     let too_old = |cause: &str| {
         let what = format!("{shown} is too old for this Kubernetes");
         let problem = Problem::new("containerd-version", what).because(cause);
-        problem.next("deliver a newer containerd as a package or an artifact")
+        problem.next("provide a newer containerd as a package or an artifact")
     };
     let version = (major, minor, patch);
     if version < OLDEST_CONTAINERD {
@@ -237,7 +237,7 @@ fn judge_containerd(
     }
     let problem = Problem::new("containerd-no-pinning", format!("{shown} cannot pin images"))
         .because("when the disk fills up, the kubelet may delete images that came from artifacts")
-        .next("deliver containerd 1.6.22, 1.7.3 or later; otherwise `quorate check` finds deleted images and `quorate apply` imports them again");
+        .next("provide containerd 1.6.22, 1.7.3 or later; otherwise `quorate check` finds deleted images and `quorate apply` imports them again");
     warning(NAME, problem)
 }
 
@@ -267,9 +267,9 @@ mod tests {
         }
     }
 
-    /// One that is too old is no obstacle then.
+    /// An outdated kubelet is not a problem if it will be replaced.
     #[test]
-    fn what_replaces_an_installed_kubelet() {
+    fn detects_whether_the_installed_kubelet_is_replaced() {
         let cluster = ClusterConfig {
             distribution: Distribution::Kubeadm as i32,
             version: "v1.33.13".into(),
@@ -290,10 +290,10 @@ mod tests {
             (Some("1.29.9-1.1"), &deb, false, true),
             (Some("1.29.9-1.1"), &program, false, false),
             (Some("1.29.9-1.1"), &[], false, false),
-            // apt takes no package back.
+            // apt does not downgrade packages.
             (Some("1.34.0-1.1"), &[], true, false),
             (Some("1.34.0-1.1"), &deb, false, false),
-            // One that was put there by hand.
+            // A kubelet that was installed by hand.
             (None, &program, false, true),
             (None, &[], true, false),
             (None, &deb, false, false),
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn containerd_by_the_clusters_version() {
+    fn containerd_must_support_the_clusters_version() {
         for (containerd, cluster, expected) in [
             (None, Some((1, 36, 0)), Good),
             (Some((1, 5, 9)), Some((1, 33, 4)), Fatal),

@@ -1,4 +1,4 @@
-//! The networks of pods and services, against this machine's addresses and routes.
+//! Checks the pod and service subnets against this machine's addresses and routes.
 
 use super::role::Role;
 use crate::context::Context;
@@ -9,8 +9,8 @@ use quorate_proto::cidr::{self, IpNet, parse_list};
 use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
 
-/// Interfaces that container networks make: their routes are this cluster's, or go with the leftovers.
-const OF_CONTAINERS: [&str; 16] = [
+/// Interfaces of container networks. Their routes belong to this cluster, or disappear when the leftovers are removed.
+const CONTAINER_INTERFACES: [&str; 16] = [
     "cni",
     "cali",
     "tunl0",
@@ -65,9 +65,9 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
         Err(wrong) => {
             return fatal(
                 name,
-                Problem::new("subnet", format!("{wrong:?} is no block of addresses"))
+                Problem::new("subnet", format!("{wrong:?} is not a valid CIDR block"))
                     .at(subnet)
-                    .next("write it as 10.244.0.0/16 in the cluster file"),
+                    .next("use CIDR notation, such as 10.244.0.0/16, in kubernetes.podSubnet and kubernetes.serviceSubnet"),
             );
         }
     };
@@ -81,12 +81,12 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
             overlap(
                 block,
                 format!("{address}, an address of the cluster's machines"),
-                "what is sent there would go to pods or services instead",
+                "traffic to that address would go to pods or services instead",
             ),
         );
     }
     let foreign = |route: &&Route| {
-        let container = OF_CONTAINERS
+        let container = CONTAINER_INTERFACES
             .iter()
             .any(|prefix| route.interface.starts_with(prefix));
         // Calico adds a blackhole route for each block of pod addresses on the node.
@@ -94,18 +94,18 @@ fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]
             route.interface == NO_INTERFACE && blocks.iter().any(|it| it.contains(&route.block));
         !container && !pod_block && route.block.prefix_len() > 0 && route.interface != "lo"
     };
-    let meets = |route: &Route| {
+    let overlapping_block = |route: &Route| {
         blocks
             .iter()
             .find(|block| cidr::overlap(block, &route.block))
     };
-    let met = routes
+    let conflict = routes
         .iter()
         .filter(foreign)
-        .filter_map(|route| Some((route, meets(route)?)))
-        // The machine's own network is worse than one behind a gateway.
+        .filter_map(|route| Some((route, overlapping_block(route)?)))
+        // An overlap with a directly attached network is worse than one with a network behind a gateway.
         .max_by_key(|(route, _)| is_attached(route));
-    match met {
+    match conflict {
         None => ok(name, format!("{subnet} is free")),
         Some((route, block)) => {
             let with = format!("the route {} over {}", route.block, route.interface);
@@ -131,24 +131,24 @@ fn overlap(block: &IpNet, with: String, harm: &str) -> Problem {
     Problem::new("subnet-overlap", format!("{block} overlaps {with}"))
         .at(block.to_string())
         .because(harm)
-        .next("choose another subnet in the cluster file")
+        .next("choose another kubernetes.podSubnet or kubernetes.serviceSubnet in the cluster file")
 }
 
 fn judge_subnets(pods: &str, services: &str) -> Finding {
     const NAME: &str = "Subnets";
     let (Ok(pods), Ok(services)) = (parse_list(pods), parse_list(services)) else {
-        return ok(NAME, "judged by the single checks");
+        return ok(NAME, "see PodSubnet and ServiceSubnet");
     };
     let mut pairs = pods
         .iter()
         .flat_map(|pod| services.iter().map(move |service| (pod, service)));
     match pairs.find(|(pod, service)| cidr::overlap(pod, service)) {
-        None => ok(NAME, "pods and services are apart"),
+        None => ok(NAME, "the pod and service subnets do not overlap"),
         Some((pod, service)) => fatal(
             NAME,
             overlap(
                 pod,
-                format!("the services' {service}"),
+                format!("the service subnet {service}"),
                 "a service and a pod would have the same address",
             ),
         ),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_and_services_are_apart() {
+    fn pod_and_service_subnets_must_not_overlap() {
         for (pods, services, expected) in [
             ("10.244.0.0/16", "10.96.0.0/12", Good),
             ("10.100.0.0/16", "10.96.0.0/12", Fatal),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_that_a_network_plugin_left_are_no_obstacle() {
+    fn routes_left_by_a_network_plugin_are_ignored() {
         for (block, interface, expected) in [
             ("10.244.7.64/26", "*", Good),
             ("10.244.8.0/26", "tunl0", Good),

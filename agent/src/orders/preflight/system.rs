@@ -1,4 +1,4 @@
-//! Kernel: version, control groups, configuration, modules and settings that containers need.
+//! Checks the kernel's version, cgroups, configuration, modules and sysctls.
 
 mod kernel_config;
 
@@ -11,20 +11,20 @@ use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
 
-/// kubeadm's least.
-const LEAST_KERNEL: (u32, u32) = (4, 19);
-/// The kubelet of this version and later does not start with control groups of version 1 unless told to.
+/// kubeadm's minimum.
+const MIN_KERNEL: (u32, u32) = (4, 19);
+/// From this version on, the kubelet refuses cgroup v1 by default.
 const CGROUP_V2_ONLY: (u32, u32) = (1, 35);
 pub const NAME: &str = "SystemVerification";
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
-/// Where pods have IPv6 addresses.
+/// Required if pods have IPv6 addresses.
 const FORWARDING_V6: &str = "/proc/sys/net/ipv6/conf/default/forwarding";
 const GROUPS_V1: [&str; 6] = ["cpu", "cpuset", "devices", "freezer", "memory", "pids"];
 const GROUPS_V2: [&str; 4] = ["cpu", "cpuset", "memory", "pids"];
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Groups {
-    One(Vec<String>),
-    Two(Vec<String>),
+enum Cgroups {
+    V1(Vec<String>),
+    V2(Vec<String>),
 }
 
 pub fn check(
@@ -65,7 +65,7 @@ pub fn read(paths: &Paths, path: &str) -> String {
     std::fs::read_to_string(paths.at(path)).unwrap_or_default()
 }
 
-/// kubeadm gives one name to all of these; the worst is shown, with the others' words beside it.
+/// kubeadm reports these checks under one name. Returns the most severe finding, with the others' messages appended.
 fn worst(mut findings: Vec<Finding>) -> Finding {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let rest: Vec<String> = findings
@@ -82,25 +82,25 @@ fn worst(mut findings: Vec<Finding>) -> Finding {
 }
 
 fn judge_kernel(release: &str) -> Finding {
-    let fine = numbers(release).is_some_and(|(major, minor, _)| (major, minor) >= LEAST_KERNEL);
+    let fine = numbers(release).is_some_and(|(major, minor, _)| (major, minor) >= MIN_KERNEL);
     if fine {
         return ok(NAME, format!("kernel {release}"));
     }
-    let (major, minor) = LEAST_KERNEL;
+    let (major, minor) = MIN_KERNEL;
     fatal(
         NAME,
         Problem::new(
             "old-kernel",
-            format!("kernel {release:?}, {major}.{minor} is needed"),
+            format!("the kernel is {release:?}, but {major}.{minor} or later is required"),
         )
         .next("install a newer kernel and reboot"),
     )
 }
 
-fn groups(paths: &Paths) -> Groups {
+fn groups(paths: &Paths) -> Cgroups {
     let unified = read(paths, "/sys/fs/cgroup/cgroup.controllers");
     if !unified.is_empty() {
-        return Groups::Two(unified.split_whitespace().map(str::to_owned).collect());
+        return Cgroups::V2(unified.split_whitespace().map(str::to_owned).collect());
     }
     // Name, hierarchy, number, enabled.
     let table = read(paths, "/proc/cgroups");
@@ -111,46 +111,49 @@ fn groups(paths: &Paths) -> Groups {
             _ => None,
         }
     };
-    Groups::One(table.lines().filter_map(enabled).collect())
+    Cgroups::V1(table.lines().filter_map(enabled).collect())
 }
 
-fn judge_groups(groups: &Groups, version: Option<(u32, u32, u32)>, v1_allowed: bool) -> Finding {
-    let (number, needed, there) = match groups {
-        Groups::One(there) => (1, GROUPS_V1.as_slice(), there),
-        Groups::Two(there) => (2, GROUPS_V2.as_slice(), there),
+fn judge_groups(groups: &Cgroups, version: Option<(u32, u32, u32)>, v1_allowed: bool) -> Finding {
+    let (number, needed, enabled_controllers) = match groups {
+        Cgroups::V1(enabled_controllers) => (1, GROUPS_V1.as_slice(), enabled_controllers),
+        Cgroups::V2(enabled_controllers) => (2, GROUPS_V2.as_slice(), enabled_controllers),
     };
     let missing: Vec<&str> = needed
         .iter()
-        .filter(|name| !there.iter().any(|group| group == *name))
+        .filter(|name| !enabled_controllers.iter().any(|group| group == *name))
         .copied()
         .collect();
     if !missing.is_empty() {
         let missing = missing.join(", ");
         return fatal(
             NAME,
-            Problem::new("cgroups-missing", format!("no control group for {missing}"))
-                .at("/sys/fs/cgroup")
-                .because("the kernel's command line disables them")
-                .next("enable them (cgroup_enable=memory) and reboot"),
+            Problem::new(
+                "cgroups-missing",
+                format!("cgroup controllers are missing: {missing}"),
+            )
+            .at("/sys/fs/cgroup")
+            .because("the kernel's command line disables them")
+            .next("enable them (cgroup_enable=memory) and reboot"),
         );
     }
     if number == 2 {
-        return ok(NAME, "control groups of version 2");
+        return ok(NAME, "the host uses cgroup v2");
     }
     let refuses = version.is_some_and(|(major, minor, _)| (major, minor) >= CGROUP_V2_ONLY);
-    let problem = Problem::new("cgroups-v1", "control groups of version 1").at("/sys/fs/cgroup");
+    let problem = Problem::new("cgroups-v1", "the host uses cgroup v1").at("/sys/fs/cgroup");
     if refuses && !v1_allowed {
         fatal(
             NAME,
             problem
-                .because("the kubelet of this version does not start with them")
+                .because("the kubelet of this version does not start with cgroup v1")
                 .next("boot with systemd.unified_cgroup_hierarchy=1, or set failCgroupV1: false in a KubeletConfiguration"),
         )
     } else {
         warning(
             NAME,
             problem
-                .because("they are in maintenance mode")
+                .because("cgroup v1 support is in maintenance mode")
                 .next("boot with systemd.unified_cgroup_hierarchy=1"),
         )
     }
@@ -160,7 +163,10 @@ fn judge_forwarding(key: &str, value: &str, installed: bool) -> Finding {
     let name = of_path("FileContent", key);
     match (value, installed) {
         ("1", _) => ok(name, "packets are forwarded"),
-        (_, false) => ok(name, "packets are not forwarded yet; installing sets it"),
+        (_, false) => ok(
+            name,
+            "packets are not forwarded yet; the installation enables forwarding",
+        ),
         (_, true) => fatal(
             name,
             Problem::new("no-forwarding", "the kernel does not forward packets")
@@ -224,9 +230,9 @@ mod tests {
 
     #[test]
     fn control_groups_by_version() {
-        let one = Groups::One(groups_of(&GROUPS_V1));
-        let two = Groups::Two(groups_of(&GROUPS_V2));
-        let no_memory = Groups::Two(groups_of(&["cpu", "cpuset", "pids"]));
+        let one = Cgroups::V1(groups_of(&GROUPS_V1));
+        let two = Cgroups::V2(groups_of(&GROUPS_V2));
+        let no_memory = Cgroups::V2(groups_of(&["cpu", "cpuset", "pids"]));
         for (groups, version, allowed, expected) in [
             (&two, Some((1, 36, 0)), false, Good),
             (&one, Some((1, 33, 13)), false, Warning),
@@ -254,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_of_one_name_is_shown_with_all_words() {
+    fn the_worst_finding_includes_all_messages() {
         let finding = worst(vec![
             ok(NAME, "kernel 6"),
             fatal(NAME, Problem::new("x", "no config")),

@@ -1,10 +1,10 @@
-//! Programs that the kubelet and kubeadm call, and that every Debian has unless it was made small.
+//! Checks for programs that the kubelet and kubeadm call. Only minimal Debian installations lack them.
 
 use crate::findings::{fatal, ok};
 use crate::paths::Paths;
 use quorate_proto::v1::{Finding, Problem};
 
-/// Program, and its package.
+/// Each program and its package.
 const TOOLS: [(&str, &str); 3] = [
     ("losetup", "mount"),
     ("mount", "mount"),
@@ -20,27 +20,30 @@ const FOLDERS: [&str; 6] = [
 ];
 
 pub fn check(paths: &Paths) -> Vec<Finding> {
-    let is_there = |tool: &str| {
+    let is_installed = |tool: &str| {
         FOLDERS
             .iter()
             .any(|folder| paths.at(folder).join(tool).is_file())
     };
     TOOLS
         .iter()
-        .map(|(tool, package)| judge(tool, package, is_there(tool)))
+        .map(|(tool, package)| judge(tool, package, is_installed(tool)))
         .collect()
 }
 
-fn judge(tool: &str, package: &str, is_there: bool) -> Finding {
+fn judge(tool: &str, package: &str, is_installed: bool) -> Finding {
     let name = format!("FileExisting-{tool}");
-    if is_there {
+    if is_installed {
         return ok(name, format!("{tool} is installed"));
     }
     fatal(
         name,
-        Problem::new("tool-missing", format!("there is no {tool} on this node"))
-            .because("the system was made without it; the kubelet needs it")
-            .next(format!("apt-get install {package}")),
+        Problem::new(
+            "tool-missing",
+            format!("{tool} is not installed on this node"),
+        )
+        .because("the system was installed without it, and the kubelet needs it")
+        .next(format!("apt-get install {package}")),
     )
 }
 
@@ -50,7 +53,7 @@ mod tests {
     use quorate_proto::v1::Severity::{Fatal, Ok as Good};
 
     #[test]
-    fn a_program_may_be_in_any_folder_of_programs() {
+    fn a_program_is_found_in_any_standard_directory() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
         std::fs::create_dir_all(paths.at("/sbin")).expect("folder");

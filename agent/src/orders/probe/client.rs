@@ -14,44 +14,44 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub const KUBE_SYSTEM: &str = "/api/v1/namespaces/kube-system";
-/// In every API server's certificate, and in every member's of an etcd cluster.
+/// Names that every API server's certificate and every etcd member's certificate cover.
 const KUBERNETES_NAME: &str = "kubernetes";
 const ETCD_NAME: &str = "localhost";
-/// One call to etcd through the endpoint.
-const CALL: Duration = Duration::from_secs(5);
+/// The timeout for one etcd call through the endpoint.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client certificate of this cluster, and its authority.
+/// A client certificate for this cluster, and the cluster's CA.
 #[derive(Clone)]
 pub struct Credentials {
     pub tls: Arc<ClientConfig>,
     pub authority_pem: String,
 }
 
-/// What each connection asks for.
+/// The requests to make on each connection.
 #[derive(Clone)]
-pub enum Questions {
-    /// A control plane: the namespace's uid is the same only in this cluster.
+pub enum Requests {
+    /// On a control plane: the UID of the kube-system namespace identifies the cluster.
     Cluster { uid: String },
-    /// A worker: it may read its own Node.
+    /// On a worker: the kubelet may read its own Node.
     Node { path: String },
-    /// An etcd member, at its port for clients.
+    /// On an etcd member: the health endpoint on the client port.
     Etcd,
 }
 
 #[derive(Clone)]
 pub struct Caller {
     pub host: String,
-    /// The name that certificates have to cover: the endpoint's, or one that all members' cover already.
+    /// The name that server certificates must cover: the endpoint's, or one that all of them already cover.
     pub expected: String,
-    /// Without any this node can only see whether somebody answers.
-    pub as_client: Option<(Credentials, Questions)>,
+    /// Without credentials, this node can check only that the endpoint accepts connections.
+    pub as_client: Option<(Credentials, Requests)>,
     pub paths: Paths,
 }
 
 impl Caller {
     pub async fn of(
         context: &Context,
-        place: &(String, u16),
+        target: &(String, u16),
         pending: bool,
     ) -> Result<Self, Problem> {
         let paths = &context.paths;
@@ -61,9 +61,9 @@ impl Caller {
             Distro::Etcd => etcd(paths)?,
         };
         Ok(Caller {
-            host: place.0.clone(),
+            host: target.0.clone(),
             expected: match distribution {
-                Distro::Kubeadm | Distro::Etcd if !pending => place.0.clone(),
+                Distro::Kubeadm | Distro::Etcd if !pending => target.0.clone(),
                 Distro::Kubeadm => KUBERNETES_NAME.to_owned(),
                 Distro::Etcd => ETCD_NAME.to_owned(),
             },
@@ -76,21 +76,25 @@ impl Caller {
         self.as_client.is_some()
     }
 
-    /// For etcd, whose members say which cluster they are of only to a client of its own protocol.
-    pub async fn prove_cluster(&self, place: &(String, u16)) -> Result<(), Problem> {
+    /// Compares etcd cluster IDs, which members report only over gRPC.
+    pub async fn verify_cluster_id(&self, target: &(String, u16)) -> Result<(), Problem> {
         match self.as_client {
-            // Its authority is this cluster's alone, which the handshakes have shown.
-            Some((_, Questions::Etcd)) if self.expected != self.host => return Ok(()),
-            Some((_, Questions::Etcd)) => {}
-            Some((_, Questions::Cluster { .. } | Questions::Node { .. })) | None => return Ok(()),
+            // The handshakes have verified the CA, which is unique to this cluster.
+            Some((_, Requests::Etcd)) if self.expected != self.host => return Ok(()),
+            Some((_, Requests::Etcd)) => {}
+            Some((_, Requests::Cluster { .. } | Requests::Node { .. })) | None => return Ok(()),
         }
         let local = EtcdAccess::required(&self.paths)?;
-        let url = format!("https://{}", endpoint::text(place));
+        let url = format!("https://{}", endpoint::text(target));
         let through = local.at(&url).ok_or_else(|| {
-            Problem::new("order-malformed", "the endpoint is no host and port").at(&url)
+            Problem::new(
+                "order-malformed",
+                "the endpoint is not a valid host and port",
+            )
+            .at(&url)
         })?;
         let id = async |access: &EtcdAccess| {
-            let client = EtcdClient::new(access, CALL);
+            let client = EtcdClient::new(access, CALL_TIMEOUT);
             client.member_list(true).await?;
             let status = client.status().await?;
             Ok::<u64, Problem>(status.header.unwrap_or_default().cluster_id)
@@ -98,14 +102,14 @@ impl Caller {
         match id(&local).await? == id(&through).await? {
             true => Ok(()),
             false => Err(
-                super::verdict::other_cluster("its etcd has another cluster id")
-                    .at(endpoint::text(place)),
+                super::verdict::other_cluster("its etcd has a different cluster ID")
+                    .at(endpoint::text(target)),
             ),
         }
     }
 }
 
-async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Questions)>, Problem> {
+async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Requests)>, Problem> {
     let paths = &context.paths;
     let (admin, kubelet) = (
         paths.kubernetes().join("admin.conf"),
@@ -117,18 +121,18 @@ async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Questions)
         if uid.is_empty() {
             return Err(Problem::new(
                 "api-refused",
-                "the API server of this node does not tell its cluster's identity",
+                "kube-apiserver on this node did not return the UID of the kube-system namespace",
             )
             .at(KUBE_SYSTEM));
         }
-        let questions = Questions::Cluster {
+        let requests = Requests::Cluster {
             uid: uid.to_owned(),
         };
-        return Ok(Some((credentials(&admin)?, questions)));
+        return Ok(Some((credentials(&admin)?, requests)));
     }
     if kubelet.exists() {
         let path = node_path(&context.node()?.name);
-        return Ok(Some((credentials(&kubelet)?, Questions::Node { path })));
+        return Ok(Some((credentials(&kubelet)?, Requests::Node { path })));
     }
     Ok(None)
 }
@@ -140,7 +144,7 @@ fn credentials(file: &std::path::Path) -> Result<Credentials, Problem> {
         .map_err(|problem| problem.at(file.display().to_string()))
 }
 
-fn etcd(paths: &Paths) -> Result<Option<(Credentials, Questions)>, Problem> {
+fn etcd(paths: &Paths) -> Result<Option<(Credentials, Requests)>, Problem> {
     let folder = paths.etcd_pki();
     let pair = crate::host::key_pair::Pair::new(&folder, "client");
     let (certificate, key) = pair.read()?;
@@ -149,7 +153,7 @@ fn etcd(paths: &Paths) -> Result<Option<(Credentials, Questions)>, Problem> {
     }
     let authority = crate::host::files::read_text(&folder.join("ca.crt"))?;
     let credentials = with_pair(authority, Some((&certificate, &key)))?;
-    Ok(Some((credentials, Questions::Etcd)))
+    Ok(Some((credentials, Requests::Etcd)))
 }
 
 pub fn with_pair(
@@ -161,7 +165,7 @@ pub fn with_pair(
             "credentials-unusable",
             format!("cannot use this node's client certificate: {error}"),
         )
-        .because("a half-written or hand-edited file")
+        .because("the file is incomplete or was edited by hand")
     })?;
     Ok(Credentials {
         tls: Arc::new(tls),

@@ -1,7 +1,7 @@
-//! One fresh connection through the endpoint, and what came of it.
+//! Opens one connection through the endpoint and classifies the result.
 
-use super::client::{Caller, Credentials, KUBE_SYSTEM, Questions};
-use super::verdict::{Certificate, Seen};
+use super::client::{Caller, Credentials, KUBE_SYSTEM, Requests};
+use super::verdict::{Attempt, Certificate};
 use crate::net::http::{Answer, Call, Connection, authority};
 use crate::net::tls_probe::look;
 use quorate_pki::{Name, der_signed_by, inspect_der};
@@ -15,28 +15,28 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// For a connection, and for each answer over it. A member that takes longer would fail its clients as well.
-const WITHIN: Duration = Duration::from_secs(5);
-/// etcd's own check: a read that a majority has confirmed.
+/// The timeout for connecting and for each response. A slower server would fail real clients too.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// etcd's health check, which performs a linearizable read.
 const ETCD_HEALTH: &str = "/health";
 
-/// The connection is handed out too, for the caller to hold it open.
-pub async fn dial(caller: &Caller, address: SocketAddr) -> (Seen, Option<Connection>) {
-    let tcp = match timeout(WITHIN, TcpStream::connect(address)).await {
-        Err(_) => return (Seen::Unreachable(silence()), None),
-        Ok(Err(error)) => return (Seen::Unreachable(refusal(&error)), None),
+/// Also returns the connection, so that the caller can keep it open.
+pub async fn dial(caller: &Caller, address: SocketAddr) -> (Attempt, Option<Connection>) {
+    let tcp = match timeout(TIMEOUT, TcpStream::connect(address)).await {
+        Err(_) => return (Attempt::Unreachable(timed_out()), None),
+        Ok(Err(error)) => return (Attempt::Unreachable(connect_failure(&error)), None),
         Ok(Ok(tcp)) => tcp,
     };
-    let Some((credentials, questions)) = &caller.as_client else {
-        return (Seen::Answers, None);
+    let Some((credentials, requests)) = &caller.as_client else {
+        return (Attempt::Connected, None);
     };
-    match secure(caller, credentials, tcp).await {
+    match tls_handshake(caller, credentials, tcp).await {
         Err(error) => (untrusted(caller, credentials, address, &error).await, None),
-        Ok(tls) => ask(caller, questions, address, tls).await,
+        Ok(tls) => query(caller, requests, address, tls).await,
     }
 }
 
-async fn secure(
+async fn tls_handshake(
     caller: &Caller,
     credentials: &Credentials,
     tcp: TcpStream,
@@ -44,38 +44,38 @@ async fn secure(
     let name = ServerName::try_from(caller.expected.clone())
         .map_err(|error| Error::new(ErrorKind::InvalidInput, error))?;
     let handshake = TlsConnector::from(credentials.tls.clone()).connect(name, tcp);
-    match timeout(WITHIN, handshake).await {
-        Ok(ended) => ended,
-        Err(_) => Err(Error::new(ErrorKind::TimedOut, silence())),
+    match timeout(TIMEOUT, handshake).await {
+        Ok(result) => result,
+        Err(_) => Err(Error::new(ErrorKind::TimedOut, timed_out())),
     }
 }
 
-/// Looks at what is presented there, to say why it was not good enough.
+/// Inspects the presented certificate to explain why it was rejected.
 async fn untrusted(
     caller: &Caller,
     credentials: &Credentials,
     address: SocketAddr,
     error: &Error,
-) -> Seen {
+) -> Attempt {
     let of_certificate = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<rustls::Error>())
         .is_some_and(|inner| matches!(inner, rustls::Error::InvalidCertificate(_)));
     if !of_certificate {
-        return Seen::NoTls(error.to_string());
+        return Attempt::NoTls(error.to_string());
     }
-    let Ok(served) = look(address, &caller.host, WITHIN).await else {
-        return Seen::NoTls(error.to_string());
+    let Ok(served) = look(address, &caller.host, TIMEOUT).await else {
+        return Attempt::NoTls(error.to_string());
     };
     let info = served.info;
     let ours = der_signed_by(&served.der, &credentials.authority_pem).unwrap_or(false);
     let covered = Name::parse(&caller.expected).is_ok_and(|name| info.covers(&name));
     let now = SystemTime::now();
-    Seen::Untrusted(Certificate {
+    Attempt::Untrusted(Certificate {
         ours,
         covered,
-        ended: now > info.not_after || now < info.not_before,
-        of_a_cluster: is_of_a_cluster(&info.issuer, &info.common_name, &info.names),
+        expired: now > info.not_after || now < info.not_before,
+        from_cluster: is_cluster_certificate(&info.issuer, &info.common_name, &info.names),
         subject: info.subject,
         issuer: info.issuer,
         names: info.names.iter().map(ToString::to_string).collect(),
@@ -83,8 +83,8 @@ async fn untrusted(
     })
 }
 
-/// Looks like what kubeadm, k3s, RKE2 or quorate make, and not like a load balancer's own.
-fn is_of_a_cluster(issuer: &str, common_name: &str, names: &[Name]) -> bool {
+/// Whether the certificate looks like one from kubeadm, k3s, RKE2 or quorate, rather than a load balancer's own.
+fn is_cluster_certificate(issuer: &str, common_name: &str, names: &[Name]) -> bool {
     let issuers = [
         "CN=kubernetes",
         "CN=etcd-ca",
@@ -98,12 +98,12 @@ fn is_of_a_cluster(issuer: &str, common_name: &str, names: &[Name]) -> bool {
         || names.contains(&service)
 }
 
-async fn ask(
+async fn query(
     caller: &Caller,
-    questions: &Questions,
+    requests: &Requests,
     address: SocketAddr,
     tls: TlsStream<TcpStream>,
-) -> (Seen, Option<Connection>) {
+) -> (Attempt, Option<Connection>) {
     let presented = tls.get_ref().1.peer_certificates();
     let first = presented.and_then(|chain| chain.first());
     let fingerprint = first
@@ -113,31 +113,31 @@ async fn ask(
     let host = authority(&caller.host, address.port());
     let mut connection = match Connection::over(tls, host).await {
         Ok(connection) => connection,
-        Err(problem) => return (Seen::NoTls(problem.what), None),
+        Err(problem) => return (Attempt::NoTls(problem.what), None),
     };
-    let seen = match questioned(questions, &mut connection).await {
-        Ok(None) => Seen::Member(fingerprint),
-        Ok(Some(seen)) => seen,
-        // A server that refuses the client certificate says so only now: the handshake was over for us.
-        Err(problem) => Seen::Broken(problem.what),
+    let attempt = match check_server(requests, &mut connection).await {
+        Ok(None) => Attempt::Member(fingerprint),
+        Ok(Some(attempt)) => attempt,
+        // A server's rejection of the client certificate shows only here, after the client has finished the handshake.
+        Err(problem) => Attempt::Broken(problem.what),
     };
-    (seen, Some(connection))
+    (attempt, Some(connection))
 }
 
-/// `None`: this cluster's, and healthy.
-async fn questioned(
-    questions: &Questions,
+/// Returns `None` if the server is healthy and belongs to this cluster.
+async fn check_server(
+    requests: &Requests,
     connection: &mut Connection,
-) -> Result<Option<Seen>, Problem> {
-    let mut get = async |path: &str| connection.call(Call::get(path), WITHIN).await;
-    match questions {
-        Questions::Etcd => Ok(unready(&get(ETCD_HEALTH).await?)),
-        Questions::Node { path } => {
+) -> Result<Option<Attempt>, Problem> {
+    let mut get = async |path: &str| connection.call(Call::get(path), TIMEOUT).await;
+    match requests {
+        Requests::Etcd => Ok(unready(&get(ETCD_HEALTH).await?)),
+        Requests::Node { path } => {
             let ready = unready(&get("/readyz").await?);
-            // Its Node may be gone; it is known all the same.
+            // A 404 is fine: the Node may be deleted, but the client was still authenticated.
             Ok(anonymous(&get(path).await?).or(ready))
         }
-        Questions::Cluster { uid } => {
+        Requests::Cluster { uid } => {
             let ready = unready(&get("/readyz").await?);
             if ready.is_some() {
                 return Ok(ready);
@@ -148,31 +148,31 @@ async fn questioned(
     }
 }
 
-fn unready(answer: &Answer) -> Option<Seen> {
+fn unready(answer: &Answer) -> Option<Attempt> {
     match answer.status {
         200 => None,
-        401 | 403 => Some(Seen::Anonymous(answer.status)),
-        status => Some(Seen::Unready(status)),
+        401 | 403 => Some(Attempt::Anonymous(answer.status)),
+        status => Some(Attempt::Unready(status)),
     }
 }
 
-fn anonymous(answer: &Answer) -> Option<Seen> {
-    matches!(answer.status, 401 | 403).then_some(Seen::Anonymous(answer.status))
+fn anonymous(answer: &Answer) -> Option<Attempt> {
+    matches!(answer.status, 401 | 403).then_some(Attempt::Anonymous(answer.status))
 }
 
-fn other(answer: &Answer, uid: &str) -> Option<Seen> {
+fn other(answer: &Answer, uid: &str) -> Option<Attempt> {
     if !answer.success() {
-        return Some(Seen::Unready(answer.status));
+        return Some(Attempt::Unready(answer.status));
     }
     let namespace: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    (namespace["metadata"]["uid"] != uid).then_some(Seen::OtherCluster)
+    (namespace["metadata"]["uid"] != uid).then_some(Attempt::OtherCluster)
 }
 
-fn silence() -> String {
-    format!("no answer within {} s", WITHIN.as_secs())
+fn timed_out() -> String {
+    format!("no answer within {} s", TIMEOUT.as_secs())
 }
 
-fn refusal(error: &Error) -> String {
+fn connect_failure(error: &Error) -> String {
     let kind = error.kind();
     if kind == ErrorKind::ConnectionRefused {
         return "nothing listens there, or a firewall rejects it".to_owned();
@@ -181,7 +181,7 @@ fn refusal(error: &Error) -> String {
         kind,
         ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable
     ) {
-        return format!("there is no way to it from here: {error}");
+        return format!("there is no route to it from this node: {error}");
     }
     error.to_string()
 }

@@ -1,13 +1,13 @@
-//! Probes against real etcd members, through endpoints that lead somewhere else.
+//! Probes real etcd members through correct and misconfigured endpoints.
 
-use super::client::{Questions, with_pair};
+use super::client::{Requests, with_pair};
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::paths::Paths;
 use quorate_pki::{Leaf, Usage, inspect_pem};
 use std::time::SystemTime;
 
-/// As the agent of a member of `cluster`, calling `host`.
+/// Returns a caller with the credentials of a member of `cluster`.
 fn caller(cluster: &TestCluster, host: &str) -> Caller {
     let leaf = Leaf {
         common_name: "agent".into(),
@@ -24,7 +24,7 @@ fn caller(cluster: &TestCluster, host: &str) -> Caller {
     Caller {
         host: host.to_owned(),
         expected: host.to_owned(),
-        as_client: Some((credentials, Questions::Etcd)),
+        as_client: Some((credentials, Requests::Etcd)),
         paths: Paths::default(),
     }
 }
@@ -46,12 +46,12 @@ async fn probe(
     at: SocketAddr,
     servers: &[ServingMember],
 ) -> Result<Vec<String>, String> {
-    let seen = dial_all(caller, &[at], servers).await;
-    verdict::judge(&seen, servers, caller.sees_servers()).map_err(|problem| problem.code)
+    let attempts = dial_all(caller, &[at], servers).await;
+    verdict::judge(&attempts, servers, caller.sees_servers()).map_err(|problem| problem.code)
 }
 
 #[tokio::test]
-async fn where_an_endpoint_leads() {
+async fn detects_where_an_endpoint_leads() {
     let (ours, other) = (TestCluster::start().await, TestCluster::start().await);
     let (here, there) = (address(&ours), address(&other));
     let host = here.ip().to_string();
@@ -68,7 +68,7 @@ async fn where_an_endpoint_leads() {
         code(probe(&caller, here, &absent).await),
         "endpoint-member-missing"
     );
-    // Its authority's name is no cluster's that anybody would know.
+    // The test CA's name does not look like that of any known distribution.
     assert_eq!(
         code(probe(&caller, there, &servers).await),
         "endpoint-terminates-tls"
@@ -87,7 +87,7 @@ async fn where_an_endpoint_leads() {
         code(probe(&misnamed, here, &servers).await),
         "endpoint-name-not-covered"
     );
-    // Before the members' certificates have it, another name of theirs will do.
+    // Until the members' certificates cover the endpoint's name, another of their names is accepted.
     let pending = Caller {
         expected: here.ip().to_string(),
         ..misnamed.clone()
@@ -96,16 +96,16 @@ async fn where_an_endpoint_leads() {
         probe(&pending, here, &servers).await,
         Ok(vec!["n1".to_owned()])
     );
-    let blind = Caller {
+    let anonymous = Caller {
         as_client: None,
         ..caller.clone()
     };
-    assert_eq!(probe(&blind, here, &servers).await, Ok(vec![]));
+    assert_eq!(probe(&anonymous, here, &servers).await, Ok(vec![]));
     // One of two addresses is dead.
-    let seen = dial_all(&caller, &[here, closed], &servers).await;
-    let problem = verdict::judge(&seen, &servers, true).unwrap_err();
+    let attempts = dial_all(&caller, &[here, closed], &servers).await;
+    let problem = verdict::judge(&attempts, &servers, true).unwrap_err();
     assert_eq!(problem.code, "endpoint-fails-sometimes");
-    assert!(seen.len() <= AT_LEAST, "{}", seen.len());
+    assert!(attempts.len() <= MIN_CONNECTIONS, "{}", attempts.len());
 }
 
 #[tokio::test]

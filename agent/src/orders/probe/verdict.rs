@@ -1,36 +1,36 @@
-//! What the connections through an endpoint say together. Pure.
+//! Judges an endpoint by the results of all connections through it. This module does no I/O.
 
 use quorate_proto::v1::{Problem, ServingMember};
 
-/// What came of one connection.
+/// The result of one connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
-    /// No connection at all.
+pub enum Attempt {
+    /// The TCP connection failed.
     Unreachable(String),
-    /// Somebody takes connections; more cannot be seen without credentials.
-    Answers,
-    /// A connection, but no TLS handshake on it.
+    /// The TCP connection succeeded. Nothing more can be checked without credentials.
+    Connected,
+    /// The TLS handshake failed.
     NoTls(String),
     Untrusted(Certificate),
-    /// TLS was fine, and the answer never came.
+    /// The TLS handshake succeeded, but the request failed.
     Broken(String),
-    /// Our client certificate did not arrive.
+    /// The client certificate did not reach the server.
     Anonymous(u16),
-    /// Signed by this cluster's authority, and yet another cluster.
+    /// The certificate is signed by this cluster's CA, but the server belongs to another cluster.
     OtherCluster,
-    /// A member that says of itself that it does not serve.
+    /// The server reports that it is not ready.
     Unready(u16),
-    /// A healthy member of this cluster, by its certificate's fingerprint.
+    /// A healthy server of this cluster, identified by its certificate's fingerprint.
     Member(String),
 }
 
-/// A certificate that was not good enough.
+/// A certificate that was rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificate {
     pub ours: bool,
     pub covered: bool,
-    pub ended: bool,
-    pub of_a_cluster: bool,
+    pub expired: bool,
+    pub from_cluster: bool,
     pub subject: String,
     pub issuer: String,
     pub names: Vec<String>,
@@ -38,92 +38,100 @@ pub struct Certificate {
 }
 
 /// Whether more connections would change nothing.
-pub fn is_clear(seen: &[Seen], servers: &[ServingMember], enough: usize) -> bool {
-    let good = seen.iter().filter(|it| is_good(it)).count();
-    let wrong = seen.iter().any(|it| wrong(it).is_some());
-    let dead = !seen.is_empty() && good == 0;
-    wrong || dead || (good >= enough && missing(seen, servers).is_empty())
+pub fn is_conclusive(attempts: &[Attempt], servers: &[ServingMember], enough: usize) -> bool {
+    let good = attempts.iter().filter(|it| is_good(it)).count();
+    let misconfiguration = attempts.iter().any(|it| misconfiguration(it).is_some());
+    let dead = !attempts.is_empty() && good == 0;
+    misconfiguration || dead || (good >= enough && missing(attempts, servers).is_empty())
 }
 
-/// The members that were seen, or the one thing that is wrong most.
+/// Returns the names of the servers that were reached, or the most serious problem.
 pub fn judge(
-    seen: &[Seen],
+    attempts: &[Attempt],
     servers: &[ServingMember],
     sees_servers: bool,
 ) -> Result<Vec<String>, Problem> {
-    if let Some(problem) = seen.iter().find_map(wrong) {
+    if let Some(problem) = attempts.iter().find_map(misconfiguration) {
         return Err(problem);
     }
-    let failures: Vec<String> = seen.iter().filter_map(failure).collect();
+    let failures: Vec<String> = attempts.iter().filter_map(failure).collect();
     let Some(first) = failures.first() else {
-        let missing = missing(seen, servers);
+        let missing = missing(attempts, servers);
         if sees_servers && !missing.is_empty() {
-            return Err(member_missing(&missing, seen.len()));
+            return Err(member_missing(&missing, attempts.len()));
         }
-        return Ok(found(seen, servers));
+        return Ok(found(attempts, servers));
     };
-    match failures.len() == seen.len() {
+    match failures.len() == attempts.len() {
         true => Err(unreachable(first)),
-        false => Err(sometimes(failures.len(), seen.len(), first)),
+        false => Err(intermittent(failures.len(), attempts.len(), first)),
     }
 }
 
-fn is_good(seen: &Seen) -> bool {
-    wrong(seen).is_none() && failure(seen).is_none()
+fn is_good(attempt: &Attempt) -> bool {
+    misconfiguration(attempt).is_none() && failure(attempt).is_none()
 }
 
-/// What is wrong however often it happens.
-fn wrong(seen: &Seen) -> Option<Problem> {
-    match seen {
-        Seen::Untrusted(certificate) => Some(untrusted(certificate)),
-        Seen::Anonymous(status) => Some(terminates(format!(
-            "the answer was {status}: this node's client certificate did not arrive"
+/// Returns a misconfiguration, which a single connection is enough to prove.
+fn misconfiguration(attempt: &Attempt) -> Option<Problem> {
+    match attempt {
+        Attempt::Untrusted(certificate) => Some(untrusted(certificate)),
+        Attempt::Anonymous(status) => Some(terminates_tls(format!(
+            "the response was {status}: this node's client certificate did not reach the server"
         ))),
-        Seen::OtherCluster => Some(other_cluster("its kube-system namespace has another uid")),
-        Seen::Unreachable(_)
-        | Seen::Answers
-        | Seen::NoTls(_)
-        | Seen::Broken(_)
-        | Seen::Unready(_)
-        | Seen::Member(_) => None,
+        Attempt::OtherCluster => Some(other_cluster(
+            "its kube-system namespace has a different UID",
+        )),
+        Attempt::Unreachable(_)
+        | Attempt::Connected
+        | Attempt::NoTls(_)
+        | Attempt::Broken(_)
+        | Attempt::Unready(_)
+        | Attempt::Member(_) => None,
     }
 }
 
-/// What may happen to one connection and not to the next.
-fn failure(seen: &Seen) -> Option<String> {
-    match seen {
-        Seen::Unreachable(cause) | Seen::Broken(cause) => Some(cause.clone()),
-        Seen::NoTls(cause) => Some(format!("it answers, but not by TLS: {cause}")),
-        Seen::Unready(status) => Some(format!("a member answers {status}: it is not ready")),
-        Seen::Answers
-        | Seen::Untrusted(_)
-        | Seen::Anonymous(_)
-        | Seen::OtherCluster
-        | Seen::Member(_) => None,
+/// Returns a failure that may be intermittent.
+fn failure(attempt: &Attempt) -> Option<String> {
+    match attempt {
+        Attempt::Unreachable(cause) | Attempt::Broken(cause) => Some(cause.clone()),
+        Attempt::NoTls(cause) => Some(format!("the TLS handshake failed: {cause}")),
+        Attempt::Unready(status) => {
+            Some(format!("a server is not ready and responds with {status}"))
+        }
+        Attempt::Connected
+        | Attempt::Untrusted(_)
+        | Attempt::Anonymous(_)
+        | Attempt::OtherCluster
+        | Attempt::Member(_) => None,
     }
 }
 
-fn has(seen: &[Seen], server: &ServingMember) -> bool {
-    seen.iter().any(|it| match it {
-        Seen::Member(fingerprint) => fingerprint.eq_ignore_ascii_case(&server.fingerprint),
-        Seen::Unreachable(_)
-        | Seen::Answers
-        | Seen::NoTls(_)
-        | Seen::Untrusted(_)
-        | Seen::Broken(_)
-        | Seen::Anonymous(_)
-        | Seen::OtherCluster
-        | Seen::Unready(_) => false,
+fn was_reached(attempts: &[Attempt], server: &ServingMember) -> bool {
+    attempts.iter().any(|it| match it {
+        Attempt::Member(fingerprint) => fingerprint.eq_ignore_ascii_case(&server.fingerprint),
+        Attempt::Unreachable(_)
+        | Attempt::Connected
+        | Attempt::NoTls(_)
+        | Attempt::Untrusted(_)
+        | Attempt::Broken(_)
+        | Attempt::Anonymous(_)
+        | Attempt::OtherCluster
+        | Attempt::Unready(_) => false,
     })
 }
 
-fn found(seen: &[Seen], servers: &[ServingMember]) -> Vec<String> {
-    let there = servers.iter().filter(|server| has(seen, server));
-    there.map(|server| server.name.clone()).collect()
+fn found(attempts: &[Attempt], servers: &[ServingMember]) -> Vec<String> {
+    let reached = servers
+        .iter()
+        .filter(|server| was_reached(attempts, server));
+    reached.map(|server| server.name.clone()).collect()
 }
 
-fn missing(seen: &[Seen], servers: &[ServingMember]) -> Vec<String> {
-    let absent = servers.iter().filter(|server| !has(seen, server));
+fn missing(attempts: &[Attempt], servers: &[ServingMember]) -> Vec<String> {
+    let absent = servers
+        .iter()
+        .filter(|server| !was_reached(attempts, server));
     absent.map(|server| server.name.clone()).collect()
 }
 
@@ -135,19 +143,19 @@ fn untrusted(certificate: &Certificate) -> Problem {
     match certificate {
         Certificate { ours: true, covered: false, names, .. } => Problem::new(
             "endpoint-name-not-covered",
-            "the certificate behind the endpoint is this cluster's, but not for the endpoint's name",
+            "the certificate behind the endpoint belongs to this cluster, but does not cover the endpoint's name",
         )
-        .because(format!("it is for {}", names.join(", ")))
-        .next("give the members' serving certificates the endpoint's name first"),
-        Certificate { ours: true, ended: true, .. } => Problem::new(
+        .because(format!("it covers {}", names.join(", ")))
+        .next("add the endpoint's name to the SANs of the serving certificates first"),
+        Certificate { ours: true, expired: true, .. } => Problem::new(
             "endpoint-certificate-ended",
-            "a certificate behind the endpoint is this cluster's, but not valid now",
+            "a certificate behind the endpoint belongs to this cluster, but has expired or is not yet valid",
         )
         .because(format!("{presented}; it was not renewed, or this node's clock is wrong"))
-        .next("renew the members' certificates"),
-        Certificate { ours: false, of_a_cluster: true, .. } => other_cluster(&presented),
-        Certificate { ours: false, .. } => terminates(presented),
-        Certificate { ours: true, error, .. } => terminates(format!("{presented}: {error}")),
+        .next("renew the serving certificates"),
+        Certificate { ours: false, from_cluster: true, .. } => other_cluster(&presented),
+        Certificate { ours: false, .. } => terminates_tls(presented),
+        Certificate { ours: true, error, .. } => terminates_tls(format!("{presented}: {error}")),
     }
 }
 
@@ -157,16 +165,16 @@ pub fn other_cluster(cause: &str) -> Problem {
         "the endpoint leads to another cluster",
     )
     .because(cause)
-    .next("correct the load balancer's members, or the name's address, and order again")
+    .next("correct the load balancer's backends or the endpoint's DNS record, then try again")
 }
 
-fn terminates(cause: String) -> Problem {
+fn terminates_tls(cause: String) -> Problem {
     Problem::new(
         "endpoint-terminates-tls",
-        "the endpoint does not pass TLS through to the members",
+        "the endpoint does not pass TLS through to the servers",
     )
     .because(cause)
-    .next("have the load balancer forward TCP (layer 4) without TLS of its own")
+    .next("configure the load balancer to forward TCP (layer 4) without terminating TLS")
 }
 
 fn unreachable(cause: &str) -> Problem {
@@ -175,16 +183,16 @@ fn unreachable(cause: &str) -> Problem {
         "no connection through the endpoint succeeds",
     )
     .because(cause)
-    .next("start the load balancer, let it listen on this port, and let this node through to it")
+    .next("start the load balancer, make it listen on this port, and allow connections from this node")
 }
 
-fn sometimes(failed: usize, of: usize, cause: &str) -> Problem {
+fn intermittent(failed: usize, of: usize, cause: &str) -> Problem {
     Problem::new(
         "endpoint-fails-sometimes",
         format!("{failed} of {of} connections through the endpoint failed"),
     )
-    .because(format!("a member that does not serve is let in: {cause}"))
-    .next("have the load balancer check its members by HTTPS GET /readyz (etcd: /health), and wait until it has found out")
+    .because(format!("the load balancer forwards to an unhealthy server: {cause}"))
+    .next("configure the load balancer's health check as HTTPS GET /readyz (etcd: /health), and wait until it marks the server as down")
 }
 
 fn member_missing(names: &[String], of: usize) -> Problem {
@@ -193,9 +201,9 @@ fn member_missing(names: &[String], of: usize) -> Problem {
         format!("the endpoint never leads to {}", names.join(", ")),
     )
     .because(format!(
-        "not one of {of} connections reached them: they are not among the load balancer's members, or its check fails for them"
+        "none of {of} connections reached them: they are not among the load balancer's backends, or they fail its health check"
     ))
-    .next("add them to the load balancer; one that balances by the client's address is to do so by connections")
+    .next("add them to the load balancer; if it balances by client address, make it balance by connection")
 }
 
 #[cfg(test)]
@@ -210,27 +218,30 @@ mod tests {
         names.iter().map(server).collect()
     }
 
-    fn member(name: &str) -> Seen {
-        Seen::Member(format!("AB{name}"))
+    fn member(name: &str) -> Attempt {
+        Attempt::Member(format!("AB{name}"))
     }
 
-    fn certificate(ours: bool, covered: bool, ended: bool, of_a_cluster: bool) -> Seen {
-        Seen::Untrusted(Certificate {
+    fn certificate(ours: bool, covered: bool, expired: bool, from_cluster: bool) -> Attempt {
+        Attempt::Untrusted(Certificate {
             ours,
             covered,
-            ended,
-            of_a_cluster,
+            expired,
+            from_cluster,
             ..Certificate::default()
         })
     }
 
     #[test]
-    fn every_way_an_endpoint_can_be_wrong() {
-        let refused = || Seen::Unreachable("refused".into());
-        let broken = || Seen::Broken("reset".into());
-        for (seen, expected) in [
+    fn each_endpoint_fault_has_its_problem_code() {
+        let refused = || Attempt::Unreachable("refused".into());
+        let broken = || Attempt::Broken("reset".into());
+        for (attempts, expected) in [
             (vec![refused(), refused()], "endpoint-unreachable"),
-            (vec![Seen::NoTls("not TLS".into())], "endpoint-unreachable"),
+            (
+                vec![Attempt::NoTls("not TLS".into())],
+                "endpoint-unreachable",
+            ),
             (vec![broken()], "endpoint-unreachable"),
             (vec![member("1"), refused()], "endpoint-fails-sometimes"),
             (
@@ -238,10 +249,13 @@ mod tests {
                 "endpoint-fails-sometimes",
             ),
             (
-                vec![member("1"), Seen::Unready(500)],
+                vec![member("1"), Attempt::Unready(500)],
                 "endpoint-fails-sometimes",
             ),
-            (vec![Seen::Answers, refused()], "endpoint-fails-sometimes"),
+            (
+                vec![Attempt::Connected, refused()],
+                "endpoint-fails-sometimes",
+            ),
             (
                 vec![certificate(false, true, false, true)],
                 "endpoint-other-cluster",
@@ -251,7 +265,7 @@ mod tests {
                 "endpoint-other-cluster",
             ),
             (
-                vec![refused(), Seen::OtherCluster],
+                vec![refused(), Attempt::OtherCluster],
                 "endpoint-other-cluster",
             ),
             (
@@ -263,10 +277,10 @@ mod tests {
                 "endpoint-terminates-tls",
             ),
             (
-                vec![member("1"), Seen::Anonymous(401)],
+                vec![member("1"), Attempt::Anonymous(401)],
                 "endpoint-terminates-tls",
             ),
-            (vec![Seen::Anonymous(403)], "endpoint-terminates-tls"),
+            (vec![Attempt::Anonymous(403)], "endpoint-terminates-tls"),
             (
                 vec![certificate(true, false, false, true)],
                 "endpoint-name-not-covered",
@@ -278,8 +292,8 @@ mod tests {
             (vec![member("1"), member("1")], "endpoint-member-missing"),
             (vec![member("1"), member("3")], "endpoint-member-missing"),
         ] {
-            let problem = judge(&seen, &servers(&["1", "2"]), true).unwrap_err();
-            assert_eq!(problem.code, expected, "{seen:?}");
+            let problem = judge(&attempts, &servers(&["1", "2"]), true).unwrap_err();
+            assert_eq!(problem.code, expected, "{attempts:?}");
             assert!(
                 !problem.cause.is_empty() && !problem.next.is_empty(),
                 "{problem}"
@@ -288,38 +302,38 @@ mod tests {
     }
 
     #[test]
-    fn who_was_seen() {
+    fn reports_the_servers_that_were_reached() {
         let all = [member("2"), member("1"), member("9")];
         assert_eq!(
             judge(&all, &servers(&["1", "2"]), true).unwrap(),
             ["1", "2"]
         );
         assert!(judge(&all, &[], true).unwrap().is_empty());
-        // Without credentials nobody is seen, and nobody is missed.
-        let blind = [Seen::Answers, Seen::Answers];
+        // Without credentials no server can be identified, so none counts as missing.
+        let blind = [Attempt::Connected, Attempt::Connected];
         assert!(judge(&blind, &servers(&["1"]), false).unwrap().is_empty());
         let problem = judge(&all[..1], &servers(&["1", "2", "3"]), true).unwrap_err();
         assert!(problem.what.ends_with("leads to 1, 3"), "{problem}");
     }
 
     #[test]
-    fn goes_on_until_the_answer_is_clear() {
+    fn probing_continues_until_the_result_is_conclusive() {
         let (one, two) = (servers(&["1"]), servers(&["1", "2"]));
         let good = vec![member("1"); 4];
-        for (seen, servers, clear) in [
+        for (attempts, servers, clear) in [
             (vec![], &one, false),
             (good.clone(), &one, true),
             (good[..3].to_vec(), &one, false),
             (good.clone(), &two, false),
-            (vec![Seen::Unreachable(String::new())], &two, true),
+            (vec![Attempt::Unreachable(String::new())], &two, true),
             (
-                vec![member("1"), Seen::Unreachable(String::new())],
+                vec![member("1"), Attempt::Unreachable(String::new())],
                 &two,
                 false,
             ),
-            (vec![member("1"), Seen::OtherCluster], &two, true),
+            (vec![member("1"), Attempt::OtherCluster], &two, true),
         ] {
-            assert_eq!(is_clear(&seen, servers, 4), clear, "{seen:?}");
+            assert_eq!(is_conclusive(&attempts, servers, 4), clear, "{attempts:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `quorate-agent snapshot FILE`: adds an exported snapshot to this node's snapshot store, so that the cluster can be restored from it.
 
-use super::stream::Check;
+use super::stream::Verifier;
 use crate::etcd::image_tool;
 use crate::host::clock::now_ms;
 use crate::host::files;
@@ -14,21 +14,21 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-const PIECE_BYTES: usize = 1024 * 1024;
+const CHUNK_BYTES: usize = 1024 * 1024;
 
-/// Also what is there already: put there twice, it lies there once.
+/// Adding the same file again returns the existing snapshot.
 pub async fn add(paths: &Paths, file: &Path) -> Result<SnapshotInfo, Problem> {
     let cluster = markers::load(paths)?.cluster_id;
     if !snapshot_store::is_cluster_id(&cluster) {
         return Err(
-            Problem::new("not-prepared", "this node is no member of a cluster")
-                .because("a cluster goes back to a snapshot that lies on one of its members")
+            Problem::new("not-prepared", "this node is not a member of a cluster")
+                .because("a cluster can be restored only from a snapshot that is stored on one of its members")
                 .next("form the cluster first: quorate apply; then add the file on a member"),
         );
     }
-    let shelf = Shelf::open(paths, &cluster)?;
-    let part = shelf.added();
-    let added = put(paths, &cluster, &shelf, file, &part).await;
+    let store = Shelf::open(paths, &cluster)?;
+    let part = store.added();
+    let added = put(paths, &cluster, &store, file, &part).await;
     if added.is_err() {
         files::remove(&part)?;
     }
@@ -38,7 +38,7 @@ pub async fn add(paths: &Paths, file: &Path) -> Result<SnapshotInfo, Problem> {
 async fn put(
     paths: &Paths,
     cluster: &str,
-    shelf: &Shelf,
+    store: &Shelf,
     file: &Path,
     part: &Path,
 ) -> Result<SnapshotInfo, Problem> {
@@ -52,7 +52,7 @@ async fn put(
     let modified = fs::metadata(file).and_then(|meta| meta.modified()).ok();
     let taken = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let info = SnapshotInfo {
-        // Of now: what is put here by hand is not the oldest, which makes room first.
+        // The ID has the current time, so that an imported snapshot is not the first to be pruned.
         id: ulid::Ulid::new().to_string(),
         taken_unix_ms: taken
             .and_then(|it| i64::try_from(it.as_millis()).ok())
@@ -62,10 +62,10 @@ async fn put(
         revision,
         ..SnapshotInfo::default()
     };
-    shelf.put_from(part, info)
+    store.put_from(part, info)
 }
 
-/// Onto the shelf's disk, checked by etcd's own digest on the way.
+/// Copies the file to the snapshot store's disk, verifying etcd's checksum.
 fn copy(file: &Path, part: &Path) -> Result<super::stream::Saved, Problem> {
     let fail = |path: &Path| {
         let place = path.display().to_string();
@@ -81,16 +81,16 @@ fn copy(file: &Path, part: &Path) -> Result<super::stream::Saved, Problem> {
         .mode(0o600)
         .open(part)
         .map_err(fail(part))?;
-    let (mut check, mut piece) = (Check::default(), vec![0; PIECE_BYTES]);
+    let (mut verifier, mut chunk) = (Verifier::default(), vec![0; CHUNK_BYTES]);
     loop {
-        let read = from.read(&mut piece).map_err(fail(file))?;
+        let read = from.read(&mut chunk).map_err(fail(file))?;
         if read == 0 {
             break;
         }
-        check.take(&piece[..read]);
-        to.write_all(&piece[..read]).map_err(fail(part))?;
+        verifier.take(&chunk[..read]);
+        to.write_all(&chunk[..read]).map_err(fail(part))?;
     }
-    let saved = check
+    let saved = verifier
         .finish()
         .map_err(|problem| problem.at(file.display().to_string()))?;
     to.sync_all().map_err(fail(part))?;
@@ -107,7 +107,7 @@ mod tests {
     const CLUSTER: &str = "01jd0000000000000000000000";
 
     #[tokio::test]
-    async fn what_was_exported_lies_here_once_and_whole() {
+    async fn an_exported_snapshot_is_verified_and_imported_once() {
         let cluster = TestCluster::start().await;
         let access = cluster.access(1);
         let root = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Sends a snapshot to the coordinator, piece by piece.
+//! Streams a snapshot to the coordinator.
 
 use crate::context::{Context, Done, Outcome};
 use crate::link::dial;
@@ -17,8 +17,8 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Pieces read ahead of the network.
-const AHEAD: usize = 2;
+/// How many chunks are read ahead of the network.
+const READ_AHEAD: usize = 2;
 
 pub async fn run(context: &Context, order: &SendSnapshot) -> Done {
     let cluster = &context.cluster()?.id;
@@ -27,7 +27,7 @@ pub async fn run(context: &Context, order: &SendSnapshot) -> Done {
         Ok(sent) => sent.map(|()| Outcome::done()),
         Err(_) => Err(
             Problem::new("timeout-transfer", "the snapshot was not sent in time")
-                .next("copy its file from the node with a tool of your own"),
+                .next("copy the snapshot file from the node by other means, such as scp"),
         ),
     }
 }
@@ -43,14 +43,14 @@ async fn send(paths: &Paths, cluster: &str, order: &SendSnapshot) -> Result<(), 
     let (endpoint, channel) = dial::beside(&identity)
         .await
         .map_err(|failure| failure.problem)?;
-    let (sender, parts) = mpsc::channel(AHEAD);
+    let (sender, parts) = mpsc::channel(READ_AHEAD);
     let path = Path::new(&info.place).to_owned();
     let transfer = order.transfer.clone();
     let reading = tokio::spawn(async move { feed(&path, transfer, sender).await });
     let answer = AgentClient::new(channel)
         .send_snapshot(ReceiverStream::new(parts))
         .await;
-    // What went wrong on this side explains the other's complaint.
+    // A local error explains the coordinator's error, so it takes precedence.
     if let Ok(Err(problem)) = reading.await {
         return Err(problem);
     }
@@ -59,7 +59,7 @@ async fn send(paths: &Paths, cluster: &str, order: &SendSnapshot) -> Result<(), 
         .map_err(|status| Failure::of_status(&endpoint, &status).problem)
 }
 
-/// Ends early, and so short, when the file cannot be read to its end: who receives it compares the digest.
+/// A read error truncates the stream. The receiver detects that by comparing the digest.
 async fn feed(
     path: &Path,
     transfer: String,
@@ -74,7 +74,7 @@ async fn feed(
     loop {
         let sending = sender.send(SnapshotPart { part: Some(part) });
         if sending.await.is_err() {
-            // The call has ended; its answer says why.
+            // The call has ended, and its response gives the reason.
             return Ok(());
         }
         let mut data = Vec::with_capacity(ARTIFACT_CHUNK_BYTES);

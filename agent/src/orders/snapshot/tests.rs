@@ -5,7 +5,7 @@ use crate::etcd::testing::TestCluster;
 use crate::state::snapshot_store;
 use std::os::unix::fs::PermissionsExt;
 
-/// As the coordinator makes them.
+/// A cluster ID in the coordinator's format.
 const CLUSTER: &str = "01jd0000000000000000000000";
 
 fn order(number: u32, keep: u32) -> TakeSnapshot {
@@ -31,7 +31,7 @@ pub async fn a_members_database_is_saved_once_and_whole() {
         snapshot_store::list(&paths, CLUSTER),
         std::slice::from_ref(&first)
     );
-    // Killed before its result was told: the same one, whoever answers meanwhile.
+    // If the agent was killed before it reported the result, the repeated order returns the same snapshot.
     assert_eq!(
         take(&paths, CLUSTER, &access, &order(1, 2)).await.unwrap(),
         first
@@ -46,7 +46,7 @@ pub async fn a_members_database_is_saved_once_and_whole() {
         .map(|info| info.id)
         .collect();
     assert_eq!(ids, [order(2, 2).snapshot, order(3, 2).snapshot]);
-    // What is there is answered without etcd; what is not needs it, and leaves what there is.
+    // An existing snapshot is returned without etcd. A new one fails, and the existing ones are kept.
     cluster.kill(1);
     assert!(take(&paths, CLUSTER, &access, &order(3, 2)).await.is_ok());
     let problem = take(&paths, CLUSTER, &access, &order(4, 2))
@@ -57,7 +57,7 @@ pub async fn a_members_database_is_saved_once_and_whole() {
 }
 
 #[tokio::test]
-async fn names_that_are_none_are_refused() {
+async fn invalid_ids_and_retention_counts_are_refused() {
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
     let cluster = TestCluster::start().await;
@@ -81,7 +81,7 @@ async fn names_that_are_none_are_refused() {
 }
 
 #[test]
-fn room_for_the_snapshot_and_for_etcd() {
+fn free_space_must_cover_the_snapshot_and_the_reserve() {
     const MIB: u64 = 1024 * 1024;
     assert!(judge_space(1024 * MIB, 0).is_ok());
     assert!(judge_space(1024 * MIB, 1).is_err());

@@ -1,31 +1,31 @@
-//! Ceph, as its own tools answer in Rook's toolbox: whether it is well, and whether a host's monitors and OSDs may stop.
+//! Checks through Rook's toolbox that Ceph is healthy, and that a host's monitors and OSDs can be stopped.
 
-use super::{no, said};
+use super::{describe_exit, unhealthy};
 use crate::host::tool::Output;
 use crate::json::array;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 
 pub const TOOLBOX: &str = "deployment/rook-ceph-tools";
-/// What the tools end with when they know no such host: it holds no OSDs.
-const NO_SUCH: i32 = 2;
+/// Ceph's exit code for an unknown host, which therefore has no OSDs.
+const UNKNOWN_HOST: i32 = 2;
 
-/// An empty node: all of them are to stop, in which case everything has to be in its place.
+/// An empty `node` means that all nodes will stop, which requires every placement group to be active and clean.
 pub async fn ask(
     node: &str,
     toolbox: impl AsyncFn(&[&str]) -> Result<Output, Problem>,
 ) -> Result<(), Problem> {
     let status = answer(toolbox(&["ceph", "status", "--format", "json"]).await?)?;
-    against(&status, node.is_empty()).map_or(Ok(()), |why| Err(no(&why)))?;
+    health_objection(&status, node.is_empty()).map_or(Ok(()), |why| Err(unhealthy(&why)))?;
     if node.is_empty() {
         return Ok(());
     }
     let hosts = answer(toolbox(&["ceph", "node", "ls", "mon", "--format", "json"]).await?)?;
     may_stop(node, "mon", &monitors(&hosts, node), &toolbox).await?;
-    // As Rook names hosts.
+    // Rook replaces the dots in host names.
     let host = node.replace('.', "-");
     let tree = toolbox(&["ceph", "osd", "ls-tree", &host, "--format", "json"]).await?;
-    if tree.code == NO_SUCH {
+    if tree.code == UNKNOWN_HOST {
         return Ok(());
     }
     may_stop(node, "osd", &osds(&answer(tree)?), &toolbox).await
@@ -45,45 +45,45 @@ async fn may_stop(
     let verdict = toolbox(&words).await?;
     match verdict.success() {
         true => Ok(()),
-        false => Err(no(&format!(
-            "Ceph cannot do without {node}: {}",
-            said(&verdict)
+        false => Err(unhealthy(&format!(
+            "Ceph cannot tolerate stopping {node}: {}",
+            describe_exit(&verdict)
         ))),
     }
 }
 
-/// Whatever is no answer is not taken for one.
+/// Parses a command's JSON output. A failed command or invalid JSON is an error.
 fn answer(output: Output) -> Result<Value, Problem> {
     let parsed = serde_json::from_str(&output.stdout).ok();
     parsed.filter(|_| output.success()).ok_or_else(|| {
         Problem::new(
             "storage-silent",
-            format!("Ceph does not answer: {}", said(&output)),
+            format!("Ceph is not responding: {}", describe_exit(&output)),
         )
         .at(TOOLBOX)
-        .because("Rook's toolbox does not run, or the monitors have no quorum")
+        .because("Rook's toolbox is not running, or the monitors have no quorum")
         .next("kubectl exec deployment/rook-ceph-tools -- ceph status, in its namespace")
     })
 }
 
-fn against(status: &Value, all: bool) -> Option<String> {
+fn health_objection(status: &Value, all: bool) -> Option<String> {
     let health = status["health"]["status"].as_str().unwrap_or("unknown");
     let checks = status["health"]["checks"].as_object();
     let names: Vec<&str> = checks
         .into_iter()
         .flat_map(|it| it.keys().map(String::as_str))
         .collect();
-    let words = format!("Ceph says {health}: {}", names.join(", "));
+    let words = format!("Ceph reports {health}: {}", names.join(", "));
     match health {
         "HEALTH_OK" => None,
-        // What it warns of may be old clients. What counts is said of each daemon, or of where the data is.
-        "HEALTH_WARN" if !all || is_whole(status) => None,
+        // A warning may be harmless, such as one about old clients. The per-daemon checks or the placement groups decide.
+        "HEALTH_WARN" if !all || all_pgs_clean(status) => None,
         _ => Some(words),
     }
 }
 
 /// Every placement group is active and clean.
-fn is_whole(status: &Value) -> bool {
+fn all_pgs_clean(status: &Value) -> bool {
     let map = &status["pgmap"];
     let of = |state: &Value| {
         let name = state["state_name"].as_str().unwrap_or_default();
@@ -99,7 +99,7 @@ fn is_whole(status: &Value) -> bool {
     clean.is_some() && map["num_pgs"].as_u64() == clean
 }
 
-/// A monitor tells its node's name under Rook, and its host's short name elsewhere.
+/// A monitor reports its node's name under Rook, and its host's short name elsewhere.
 fn monitors(hosts: &Value, node: &str) -> Vec<String> {
     let there = hosts
         .get(node)
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_says_and_what_that_means() {
+    fn health_status_decides_whether_nodes_may_stop() {
         for (health, clean, one, all) in [
             ("HEALTH_OK", 33, true, true),
             ("HEALTH_WARN", 33, true, true),
@@ -141,18 +141,29 @@ mod tests {
             ("HEALTH_NEW", 33, false, false),
         ] {
             let status = status(health, clean);
-            assert_eq!(against(&status, false).is_none(), one, "{health} {clean}");
-            assert_eq!(against(&status, true).is_none(), all, "{health} {clean}");
+            assert_eq!(
+                health_objection(&status, false).is_none(),
+                one,
+                "{health} {clean}"
+            );
+            assert_eq!(
+                health_objection(&status, true).is_none(),
+                all,
+                "{health} {clean}"
+            );
         }
-        assert!(against(&Value::Null, false).is_some(), "nothing is no yes");
-        assert!(!is_whole(&Value::Null));
+        assert!(
+            health_objection(&Value::Null, false).is_some(),
+            "an empty status is not healthy"
+        );
+        assert!(!all_pgs_clean(&Value::Null));
     }
 
     fn output(code: i32, stdout: &str) -> Output {
         Output::fake(code, stdout)
     }
 
-    /// Monitor c is down, of which Ceph only warns.
+    /// Monitor c is down, which Ceph reports only as a warning.
     #[tokio::test]
     async fn the_monitors_keep_their_quorum() {
         let toolbox = async |words: &[&str]| {
@@ -161,7 +172,7 @@ mod tests {
                 ["ceph", "node", ..] => output(0, r#"{"n1":["a"],"n2.example":["b"],"n3":["c"]}"#),
                 ["ceph", "mon", "ok-to-stop", "c"] => output(0, ""),
                 ["ceph", "mon", ..] => output(16, "not enough monitors would be available"),
-                _ => output(NO_SUCH, ""),
+                _ => output(UNKNOWN_HOST, ""),
             })
         };
         for (node, may) in [
@@ -176,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hosts_osds_are_asked_for() {
+    async fn a_hosts_osds_are_checked_with_ok_to_stop() {
         let well = status("HEALTH_OK", 33).to_string();
         for (tree, stop, expected) in [
             (output(0, "[0,3]"), output(0, ""), Ok(())),

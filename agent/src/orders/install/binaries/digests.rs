@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Seen {
+struct Entry {
     inode: u64,
     size: u64,
     /// Seconds and nanoseconds.
@@ -23,21 +23,21 @@ struct Seen {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum Origin {
-    /// The file was there, and may belong to the administrator.
+    /// The file already existed and may belong to the administrator.
     #[default]
     Found,
     Installed,
 }
 
-/// By path.
+/// The cached digests, by path.
 #[derive(Default)]
 pub struct Digests {
     file: PathBuf,
-    seen: BTreeMap<String, Seen>,
+    seen: BTreeMap<String, Entry>,
 }
 
 impl Digests {
-    /// Whatever cannot be read is not remembered: the programs are read again.
+    /// An unreadable cache is treated as empty, so the binaries are hashed again.
     pub fn load(paths: &Paths) -> Self {
         let file = paths.programs();
         let seen = files::read_optional(&file).ok().flatten();
@@ -49,39 +49,43 @@ impl Digests {
         }
     }
 
-    pub fn of(&self, path: &Path, is: &Metadata) -> Option<String> {
+    pub fn of(&self, path: &Path, metadata: &Metadata) -> Option<String> {
         let seen = self.seen.get(path.to_str()?)?;
-        (*seen == Seen::now(is, &seen.digest, seen.origin)).then(|| seen.digest.clone())
+        (*seen == Entry::now(metadata, &seen.digest, seen.origin)).then(|| seen.digest.clone())
     }
 
-    /// Whether quorate installed this very file.
+    /// Whether quorate installed this file and it has not changed since.
     pub fn is_installed(&self, path: &Path) -> bool {
         let seen = self.seen.get(&path.display().to_string());
-        let unchanged = path.metadata().is_ok_and(|is| self.of(path, &is).is_some());
+        let unchanged = path
+            .metadata()
+            .is_ok_and(|metadata| self.of(path, &metadata).is_some());
         unchanged && seen.is_some_and(|seen| seen.origin == Origin::Installed)
     }
 
-    /// `is`: taken before the file was read, so that a change meanwhile is noticed.
+    /// `metadata` must be taken before the file is read, so that a concurrent change is detected.
     pub fn remember(
         &mut self,
         path: &Path,
-        is: &Metadata,
+        metadata: &Metadata,
         digest: &str,
         origin: Origin,
     ) -> Result<(), Problem> {
-        self.seen
-            .insert(path.display().to_string(), Seen::now(is, digest, origin));
+        self.seen.insert(
+            path.display().to_string(),
+            Entry::now(metadata, digest, origin),
+        );
         let bytes = serde_json::to_vec_pretty(&self.seen).unwrap_or_default();
         files::write_atomic(&self.file, &bytes, 0o600)
     }
 }
 
-impl Seen {
-    fn now(is: &Metadata, digest: &str, origin: Origin) -> Self {
-        Seen {
-            inode: is.ino(),
-            size: is.size(),
-            changed: (is.ctime(), is.ctime_nsec()),
+impl Entry {
+    fn now(metadata: &Metadata, digest: &str, origin: Origin) -> Self {
+        Entry {
+            inode: metadata.ino(),
+            size: metadata.size(),
+            changed: (metadata.ctime(), metadata.ctime_nsec()),
             digest: digest.to_owned(),
             origin,
         }
@@ -94,33 +98,33 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_changed_file_is_not_known() {
+    fn a_changed_file_invalidates_its_cached_digest() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let program = root.path().join("kubelet");
-        let is = || fs::metadata(&program).unwrap();
+        let metadata = || fs::metadata(&program).unwrap();
         fs::write(&program, "one").unwrap();
         let mut digests = Digests::load(&paths);
-        assert_eq!(digests.of(&program, &is()), None);
+        assert_eq!(digests.of(&program, &metadata()), None);
         digests
-            .remember(&program, &is(), "sha256:1", Origin::Found)
+            .remember(&program, &metadata(), "sha256:1", Origin::Found)
             .unwrap();
-        let known = Digests::load(&paths).of(&program, &is());
+        let known = Digests::load(&paths).of(&program, &metadata());
         assert_eq!(known.as_deref(), Some("sha256:1"));
 
-        // Another file of the same size and, as a restored copy has it, of the same modification time.
+        // Replace it with a file of the same size and modification time, as a restore from backup would.
         let copy = root.path().join("copy");
         fs::write(&copy, "two").unwrap();
-        let times = fs::FileTimes::new().set_modified(is().modified().unwrap());
+        let times = fs::FileTimes::new().set_modified(metadata().modified().unwrap());
         fs::File::options()
             .write(true)
             .open(&copy)
             .and_then(|file| file.set_times(times))
             .unwrap();
         fs::rename(&copy, &program).unwrap();
-        assert_eq!(Digests::load(&paths).of(&program, &is()), None);
+        assert_eq!(Digests::load(&paths).of(&program, &metadata()), None);
 
         fs::write(paths.programs(), "{").unwrap();
-        assert_eq!(Digests::load(&paths).of(&program, &is()), None);
+        assert_eq!(Digests::load(&paths).of(&program, &metadata()), None);
     }
 }

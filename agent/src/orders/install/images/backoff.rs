@@ -9,7 +9,7 @@ use crate::state::markers;
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
-/// The next step would otherwise still see the crash. A container that has simply finished never starts again.
+/// Wait for the restart, or the next step would still see the crash. The wait is bounded because a completed container never restarts.
 const STARTS_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(1);
 

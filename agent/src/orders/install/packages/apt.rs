@@ -7,14 +7,14 @@ use quorate_proto::v1::Problem;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Refreshing the lists of every source of the host over a slow link.
-const UPDATE: Duration = Duration::from_secs(300);
-/// Between two tries while another apt holds its lists or downloads: apt itself waits for dpkg's lock only, and a fresh machine's own
-/// first update takes a minute.
+/// Enough to refresh the lists of all the host's sources over a slow link.
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The retry interval while another apt locks the lists or the download cache. apt itself waits only for dpkg's lock, and the first
+/// update on a new machine takes a minute.
 const BUSY_RETRY: Duration = Duration::from_secs(5);
 
-/// Nothing but the given files may come in: apt knows no source, and so has nothing to download. Its own --no-download does
-/// not work with files, and a source's equal version would go before a file. The caches stay as the host's own runs made them.
+/// Hides all sources, so that apt installs only the given files. `--no-download` does not work with files, and apt would prefer an
+/// equal version from a source to a file. The host's package caches are left unchanged.
 const ONLY_FILES: [&str; 8] = [
     "-o",
     "Dir::Etc::sourcelist=/dev/null",
@@ -26,7 +26,7 @@ const ONLY_FILES: [&str; 8] = [
     "Dir::Cache::srcpkgcache=",
 ];
 
-/// How apt's warnings say that it could not use a source, with gpgv and with sqv.
+/// Fragments of apt's warnings about an unusable source, with gpgv and with sqv.
 const SOURCE_FAILURES: [&str; 3] = ["Failed to fetch", "GPG error", "signature verification"];
 
 const NAMED: &str = "Dir::Etc::sourcelist=/etc/apt/sources.list.d/quorate.sources";
@@ -34,13 +34,13 @@ const NAMED: &str = "Dir::Etc::sourcelist=/etc/apt/sources.list.d/quorate.source
 #[derive(Debug, Default)]
 pub struct Request {
     pub files: Vec<PathBuf>,
-    /// Names, maybe with versions, from the apt sources.
+    /// Packages to install from the apt sources, optionally with versions.
     pub names: Vec<String>,
     /// Whether a held package is among them.
     pub held: bool,
-    /// Whether apt may fetch what the files do not hold.
+    /// Whether apt may download packages that are not among the files.
     pub download: bool,
-    /// Every package that this brings, for people.
+    /// The names of all packages that this request installs.
     pub packages: Vec<String>,
 }
 
@@ -66,7 +66,7 @@ impl Request {
 /// Which lists are refreshed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lists {
-    /// Of the source that the cluster file names. On a closed network the host's own sources do not answer, each for many seconds.
+    /// Only the cluster file's source. On an isolated network, each of the host's own sources takes many seconds to time out.
     Named,
     All,
 }
@@ -79,7 +79,7 @@ impl Lists {
                 NAMED,
                 "-o",
                 "Dir::Etc::sourceparts=/dev/null",
-                // Or the others' lists would go.
+                // Keep the lists of the other sources.
                 "-o",
                 "APT::Get::List-Cleanup=0",
             ],
@@ -93,17 +93,17 @@ impl Lists {
 /// Returns what apt said about sources that it could not use. It may say so in a warning and still succeed.
 async fn update(context: &Context, lists: Lists) -> Result<Option<String>, Problem> {
     context.say(match lists {
-        Lists::Named => "apt: refreshing the package lists of the named source",
+        Lists::Named => "apt: refreshing the package lists of the cluster file's source",
         Lists::All => "apt: refreshing all package lists",
     });
-    let output = run(context, lists.arguments(), UPDATE).await?;
-    let says = complaints(&output.stdout, &output.stderr);
+    let output = run(context, lists.arguments(), UPDATE_TIMEOUT).await?;
+    let says = error_summary(&output.stdout, &output.stderr);
     let unusable = !output.success() || SOURCE_FAILURES.iter().any(|it| says.contains(it));
     Ok(unusable.then_some(says))
 }
 
 /// Explains a failure by what apt said about its sources.
-fn of_source(says: &str) -> Problem {
+fn source_problem(says: &str) -> Problem {
     let has = |marks: &[&str]| marks.iter().any(|mark| says.contains(mark));
     let replace_key = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
     let (cause, next) = if has(&["EXPKEYSIG", "KEYEXPIRED", "Expired on", "is not live"]) {
@@ -118,8 +118,8 @@ fn of_source(says: &str) -> Problem {
         )
     } else {
         (
-            "a package source does not answer or its signature does not fit its key",
-            "correct the apt source in the cluster file, or the host's own sources",
+            "a package source is unreachable, or its signature does not match its key",
+            "correct install.apt in the cluster file, or the host's own sources",
         )
     };
     failed(says).because(cause).next(next)
@@ -129,7 +129,7 @@ fn failed(says: &str) -> Problem {
     Problem::new("apt-failed", format!("apt-get failed: {says}")).at("apt-get")
 }
 
-/// `named`: first from the source that the cluster file names; what that does not hold, from the host's own.
+/// If `named`, tries the cluster file's source first, and falls back to the host's own sources.
 pub async fn install_from_sources(
     context: &Context,
     request: &Request,
@@ -141,7 +141,7 @@ pub async fn install_from_sources(
             return Ok(());
         };
         if let Some(says) = unusable {
-            return Err(of_source(&says));
+            return Err(source_problem(&says));
         }
         context.say(format!(
             "apt: {}; looking in the host's own sources",
@@ -155,18 +155,18 @@ pub async fn install_from_sources(
         .map_err(|problem| match unusable {
             Some(says) => Problem {
                 what: format!("{} | {says}", problem.what),
-                ..of_source(&says)
+                ..source_problem(&says)
             },
             None => problem,
         })
 }
 
-/// Bounded by the order's time.
+/// Runs until the order's deadline at most.
 pub async fn install(context: &Context, request: &Request) -> Result<(), Problem> {
     let output = run(context, request.arguments(), context.time_left()).await?;
     match output.success() {
         true => Ok(()),
-        false => Err(failed(&complaints(&output.stdout, &output.stderr))),
+        false => Err(failed(&error_summary(&output.stdout, &output.stderr))),
     }
 }
 
@@ -178,30 +178,30 @@ async fn run(
 ) -> Result<Output, Problem> {
     let deadline = Instant::now() + LOCK_WAIT;
     loop {
-        let output = once(context, &arguments, timeout.min(context.time_left())).await?;
+        let output = run_once(context, &arguments, timeout.min(context.time_left())).await?;
         if output.success() || !is_busy(&output.stderr) {
             return Ok(output);
         }
         if Instant::now() >= deadline {
-            return Err(failed(&complaints(&output.stdout, &output.stderr)));
+            return Err(failed(&error_summary(&output.stdout, &output.stderr)));
         }
         tokio::time::sleep(BUSY_RETRY).await;
     }
 }
 
-async fn once(
+async fn run_once(
     context: &Context,
     arguments: &[String],
     timeout: Duration,
 ) -> Result<Output, Problem> {
-    let waits = format!("DPkg::Lock::Timeout={}", LOCK_WAIT.as_secs());
+    let lock_timeout = format!("DPkg::Lock::Timeout={}", LOCK_WAIT.as_secs());
     let line = |line: &str| {
-        if let Some(line) = worth_saying(line) {
+        if let Some(line) = progress_line(line) {
             context.say(line);
         }
     };
     Tool::new("apt-get")
-        .args(["-q", "-y", "-o", &waits])
+        .args(["-q", "-y", "-o", &lock_timeout])
         .args(["-o", "Dpkg::Options::=--force-confold"])
         .args(["-o", "Dpkg::Options::=--force-confdef"])
         // A progress bar would fill the log.
@@ -221,7 +221,7 @@ fn is_busy(says: &str) -> bool {
     says.contains("Could not get lock")
 }
 
-fn worth_saying(line: &str) -> Option<String> {
+fn progress_line(line: &str) -> Option<String> {
     let verbs = ["Setting up ", "Unpacking ", "E: ", "W: "];
     verbs
         .iter()
@@ -229,9 +229,9 @@ fn worth_saying(line: &str) -> Option<String> {
         .then(|| format!("apt: {}", line.trim_end()))
 }
 
-/// What a person needs of a failed run: its errors and the unmet dependencies, else its last lines.
-fn complaints(stdout: &str, stderr: &str) -> String {
-    let telling = |line: &&str| {
+/// Extracts the errors and unmet dependencies from a failed run or, if there are none, its last lines.
+fn error_summary(stdout: &str, stderr: &str) -> String {
+    let is_relevant = |line: &&str| {
         // The reason why a source is unusable is in a warning. The error after it only says that the source is not signed.
         ["E: ", "dpkg: error", "Depends:", "Conflicts:"]
             .iter()
@@ -239,12 +239,12 @@ fn complaints(stdout: &str, stderr: &str) -> String {
             || (line.starts_with("W: ") && SOURCE_FAILURES.iter().any(|it| line.contains(it)))
     };
     let lines = || stdout.lines().chain(stderr.lines()).map(str::trim);
-    let mut told: Vec<&str> = lines().filter(telling).collect();
-    if told.is_empty() {
-        told = lines().filter(|line| !line.is_empty()).collect();
+    let mut relevant: Vec<&str> = lines().filter(is_relevant).collect();
+    if relevant.is_empty() {
+        relevant = lines().filter(|line| !line.is_empty()).collect();
     }
-    let from = told.len().saturating_sub(8);
-    told[from..].join(" | ")
+    let from = relevant.len().saturating_sub(8);
+    relevant[from..].join(" | ")
 }
 
 pub async fn hold(packages: &[String]) -> Result<(), Problem> {
@@ -292,26 +292,26 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_says_what_is_unmet() {
+    fn a_failure_lists_the_unmet_dependencies() {
         let stdout = "Reading package lists...\nThe following packages have unmet dependencies:\n containerd : Depends: runc (>= 1.0) but it is not installable\n";
         let stderr = "E: Unable to correct problems, you have held broken packages.\n";
-        let says = complaints(stdout, stderr);
+        let says = error_summary(stdout, stderr);
         assert!(says.starts_with("containerd : Depends: runc"), "{says}");
         assert!(says.contains("held broken packages"), "{says}");
         let wrong_key = "W: GPG error: http://site lab InRelease: NO_PUBKEY 0A\nE: The repository is not signed.\n";
-        let says = complaints("", wrong_key);
+        let says = error_summary("", wrong_key);
         assert!(says.contains("NO_PUBKEY 0A"), "{says}");
-        assert_eq!(complaints("one\n\ntwo\n", ""), "one | two");
+        assert_eq!(error_summary("one\n\ntwo\n", ""), "one | two");
     }
 
-    /// As apt 2.6 says it.
+    /// The messages are from apt 2.6.
     #[test]
-    fn another_apt_is_waited_for_and_nothing_else() {
+    fn only_lock_errors_are_retried() {
         let lists = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 3946 (apt-get)\n\
             E: Unable to lock directory /var/lib/apt/lists/\n";
-        assert!(is_busy(&complaints("Reading package lists...\n", lists)));
+        assert!(is_busy(&error_summary("Reading package lists...\n", lists)));
         let missing = "E: Unable to locate package etcd-server\n";
-        assert!(!is_busy(&complaints("", missing)));
+        assert!(!is_busy(&error_summary("", missing)));
     }
 
     #[test]
@@ -337,7 +337,7 @@ mod tests {
             let stderr = format!(
                 "{start} {reason}\nE: The repository 'http://site lab InRelease' is not signed.\n"
             );
-            let problem = of_source(&complaints("Reading package lists...\n", &stderr));
+            let problem = source_problem(&error_summary("Reading package lists...\n", &stderr));
             assert!(problem.what.contains(reason), "{problem}");
             assert!(problem.cause.contains(cause), "{problem}");
         }

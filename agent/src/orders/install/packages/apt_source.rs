@@ -9,59 +9,63 @@ use std::path::{Path, PathBuf};
 
 const SOURCES: &str = "/etc/apt/sources.list.d/quorate.sources";
 const KEY: &str = "/etc/apt/keyrings/quorate.asc";
-/// Where the machine's own sources are.
-const OWN: &str = "/etc/apt/sources.list";
-const OWN_FOLDER: &str = "/etc/apt/sources.list.d";
+/// The host's own apt sources.
+const HOST_SOURCES: &str = "/etc/apt/sources.list";
+const HOST_SOURCES_DIR: &str = "/etc/apt/sources.list.d";
 
-/// URI and suite, by which apt tells sources apart.
-type Named = (String, String);
+/// The URI and suite, which identify a source for apt.
+type SourceId = (String, String);
 
-/// Whether the cluster file names one. If not, the machine's own sources are meant.
+/// Whether the cluster file specifies a source. Otherwise the host's own sources are used.
 pub fn is_named(source: &AptSource) -> bool {
     !source.line.is_empty()
 }
 
-/// Makes the source known to apt. Returns whether it stands in our own file.
+/// Adds the source to apt. Returns whether it is in quorate's own file.
 ///
-/// One that the machine names itself, as after Kubernetes' own guide, stays as it is there: where a source is named twice with different
-/// keys, apt reads none at all.
+/// If the host already lists the source, for example after following the Kubernetes installation guide, that entry is used. apt reads
+/// no source at all if one is listed twice with different keys.
 pub fn place(context: &Context, source: &AptSource) -> Result<bool, Problem> {
-    let Some(file) = own_file(&context.paths, source) else {
+    let Some(file) = find_host_file(&context.paths, source) else {
         write(context, source)?;
         return Ok(true);
     };
     files::remove(&context.paths.at(SOURCES))?;
     context.say(format!(
-        "apt: {} names the source already, with its key",
+        "apt: {} already lists the source and its key",
         file.display()
     ));
     Ok(false)
 }
 
-/// The machine's own file that names it.
-fn own_file(paths: &Paths, source: &AptSource) -> Option<PathBuf> {
-    let wanted = in_stanzas(&source.line);
+/// Returns the host's file that already lists the source.
+fn find_host_file(paths: &Paths, source: &AptSource) -> Option<PathBuf> {
+    let wanted = parse_stanzas(&source.line);
     let ours = paths.at(SOURCES);
-    let folder = std::fs::read_dir(paths.at(OWN_FOLDER));
+    let folder = std::fs::read_dir(paths.at(HOST_SOURCES_DIR));
     let entries = folder.into_iter().flatten().flatten();
     let files = entries.map(|it| it.path()).filter(|file| *file != ours);
-    std::iter::once(paths.at(OWN)).chain(files).find(|file| {
-        let text = std::fs::read_to_string(file).unwrap_or_default();
-        named_in(file, &text).iter().any(|it| wanted.contains(it))
-    })
+    std::iter::once(paths.at(HOST_SOURCES))
+        .chain(files)
+        .find(|file| {
+            let text = std::fs::read_to_string(file).unwrap_or_default();
+            parse_sources(file, &text)
+                .iter()
+                .any(|it| wanted.contains(it))
+        })
 }
 
-fn named_in(file: &Path, text: &str) -> Vec<Named> {
+fn parse_sources(file: &Path, text: &str) -> Vec<SourceId> {
     match file.extension().and_then(|it| it.to_str()) {
-        Some("list") => text.lines().filter_map(in_line).collect(),
-        Some("sources") => in_stanzas(text),
-        // apt reads no others.
+        Some("list") => text.lines().filter_map(parse_line).collect(),
+        Some("sources") => parse_stanzas(text),
+        // apt ignores other extensions.
         _ => Vec::new(),
     }
 }
 
 /// `deb [options] URI SUITE COMPONENTS`.
-fn in_line(line: &str) -> Option<Named> {
+fn parse_line(line: &str) -> Option<SourceId> {
     let rest = line.trim().strip_prefix("deb")?;
     let rest = rest.strip_prefix("-src").unwrap_or(rest).trim_start();
     let rest = match rest.strip_prefix('[') {
@@ -69,10 +73,10 @@ fn in_line(line: &str) -> Option<Named> {
         None => rest,
     };
     let mut words = rest.split_whitespace();
-    Some(named(words.next()?, words.next()?))
+    Some(source_id(words.next()?, words.next()?))
 }
 
-fn in_stanzas(text: &str) -> Vec<Named> {
+fn parse_stanzas(text: &str) -> Vec<SourceId> {
     let mut all = Vec::new();
     for stanza in text.split("\n\n") {
         let fields = fields(stanza);
@@ -81,7 +85,7 @@ fn in_stanzas(text: &str) -> Vec<Named> {
         }
         for uri in words(&fields, "uris") {
             let suites = words(&fields, "suites");
-            all.extend(suites.into_iter().map(|suite| named(uri, suite)));
+            all.extend(suites.into_iter().map(|suite| source_id(uri, suite)));
         }
     }
     all
@@ -93,12 +97,12 @@ fn words<'a>(fields: &'a [(String, String)], wanted: &str) -> Vec<&'a str> {
     value.split_whitespace().collect()
 }
 
-/// apt ends each URI with a slash, whether the file does or not.
-fn named(uri: &str, suite: &str) -> Named {
+/// apt treats URIs with and without a trailing slash as equal.
+fn source_id(uri: &str, suite: &str) -> SourceId {
     (uri.trim_end_matches('/').to_owned(), suite.to_owned())
 }
 
-/// Writes what differs. Returns whether anything did.
+/// Writes the source and key files if they differ. Returns whether anything changed.
 fn write(context: &Context, source: &AptSource) -> Result<bool, Problem> {
     let key = source.key_pem.trim();
     let mut changed = false;
@@ -142,7 +146,7 @@ mod tests {
         "Types: deb\nURIs: https://pkgs.k8s.io/core:/stable:/v1.33/deb/\nSuites: /";
 
     #[test]
-    fn the_key_is_named_once() {
+    fn signed_by_appears_once() {
         let signed = format!("{FIELDS}\nSigned-By: {KEY}\n");
         let own = format!("{FIELDS}\nsigned-by: /usr/share/keyrings/own.gpg\n");
         for (fields, with_key, expected) in [
@@ -160,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_time_nothing_is_written() {
+    fn a_second_run_writes_nothing() {
         let root = tempfile::tempdir().expect("folder");
         let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
         let source = AptSource {
@@ -175,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_the_machine_names_itself_stays_there() {
+    fn a_source_that_the_host_lists_is_not_duplicated() {
         const GUIDE: &str = "deb [arch=amd64 signed-by=/etc/apt/keyrings/k8s.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\n";
         let root = tempfile::tempdir().expect("folder");
         let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
@@ -200,7 +204,7 @@ mod tests {
                 true,
             ),
         ] {
-            let file = context.paths.at(OWN_FOLDER).join(name);
+            let file = context.paths.at(HOST_SOURCES_DIR).join(name);
             files::write_atomic(&file, text.as_bytes(), 0o644).expect("written");
             assert_eq!(place(&context, &source).expect("placed"), ours, "{text}");
             assert_eq!(context.paths.at(SOURCES).exists(), ours, "{text}");

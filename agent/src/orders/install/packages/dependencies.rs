@@ -4,25 +4,25 @@ use super::installed::Installed;
 use quorate_proto::debian::relation::{self, Relation};
 use std::collections::BTreeSet;
 
-/// What a .deb file says of itself.
+/// The control fields of a .deb file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Control {
     pub package: String,
     pub version: String,
     pub provides: String,
-    /// Every one must hold; each holds through one of its alternatives.
+    /// Every dependency must be satisfied by one of its alternatives.
     pub depends: Vec<Vec<Relation>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Closure {
-    /// Names of the packages at hand that are to be installed.
+    /// The names of the available packages to install.
     pub packages: BTreeSet<String>,
-    /// Needed, but neither installed nor at hand.
+    /// Dependencies that are neither installed nor available.
     pub lacking: BTreeSet<String>,
 }
 
-/// `Field: value` lines of `dpkg-deb --field`, continuation lines joined.
+/// Parses the output of `dpkg-deb --field`.
 pub fn parse_control(text: &str) -> Control {
     let mut control = Control::default();
     for (field, value) in fields(text) {
@@ -37,7 +37,7 @@ pub fn parse_control(text: &str) -> Control {
     control
 }
 
-/// `Field: value` lines, the names in small letters.
+/// Parses `Field: value` lines. Lowercases the names and joins continuation lines.
 pub fn fields(text: &str) -> Vec<(String, String)> {
     let mut fields: Vec<(String, String)> = Vec::new();
     for line in text.lines() {
@@ -53,10 +53,10 @@ pub fn fields(text: &str) -> Vec<(String, String)> {
     fields
 }
 
-/// Walks from the wanted packages over their dependencies, as far as these are not installed yet.
-pub fn closure(wanted: &[String], at_hand: &[Control], installed: &Installed) -> Closure {
+/// Collects the wanted packages and their transitive dependencies that are not installed yet.
+pub fn closure(wanted: &[String], available: &[Control], installed: &Installed) -> Closure {
     let mut result = Closure::default();
-    let mut queue: Vec<&Control> = at_hand
+    let mut queue: Vec<&Control> = available
         .iter()
         .filter(|control| wanted.contains(&control.package))
         .collect();
@@ -70,7 +70,7 @@ pub fn closure(wanted: &[String], at_hand: &[Control], installed: &Installed) ->
             }
             let mut order = alternatives.iter();
             let found = order.find_map(|relation| {
-                let mut debs = at_hand.iter();
+                let mut debs = available.iter();
                 debs.find(|it| relation.is_satisfied_by(&it.package, &it.version, &it.provides))
             });
             match found {
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn takes_only_what_the_wanted_packages_need() {
-        let at_hand = [
+        let available = [
             deb("Package: containerd\nVersion: 1.6.20\nDepends: runc (>= 1.0), libc6\n"),
             deb("Package: runc\nVersion: 1.1.5\nDepends: libseccomp2 (>= 2.5)\n"),
             deb("Package: etcd-server\nVersion: 3.4\n"),
@@ -151,7 +151,7 @@ mod tests {
             ("", &["containerd", "libseccomp2", "runc"], &["libc6"]),
         ];
         for (installed, packages, lacking) in table {
-            let closure = closure(&wanted, &at_hand, &Installed::parse(installed));
+            let closure = closure(&wanted, &available, &Installed::parse(installed));
             assert_eq!(names(&closure.packages), packages, "{installed:?}");
             assert_eq!(names(&closure.lacking), lacking, "{installed:?}");
         }
@@ -159,12 +159,12 @@ mod tests {
 
     #[test]
     fn alternatives_and_virtual_packages_satisfy() {
-        let at_hand = [
+        let available = [
             deb("Package: kubelet\nVersion: 1\nDepends: ebtables | nftables, cni, kubelet-extra\n"),
             deb("Package: nftables\nVersion: 1\nDepends: kubelet\n"),
             deb("Package: plugins\nVersion: 1\nProvides: cni\n"),
         ];
-        let closure = closure(&["kubelet".into()], &at_hand, &Installed::default());
+        let closure = closure(&["kubelet".into()], &available, &Installed::default());
         assert_eq!(names(&closure.packages), ["kubelet", "nftables", "plugins"]);
         assert_eq!(names(&closure.lacking), ["kubelet-extra"]);
     }

@@ -12,16 +12,16 @@ use std::time::{Duration, Instant};
 
 /// Another apt run, such as unattended-upgrades after boot, ends well within this.
 pub const LOCK_WAIT: Duration = Duration::from_secs(300);
-/// The lock is fcntl's: nothing announces its release, so it is tried again this often.
+/// Nothing signals the release of an fcntl lock, so it is polled.
 const LOCK_RETRY: Duration = Duration::from_millis(500);
-/// Configuring what was unpacked: as long as an installation.
-const CONFIGURE: Duration = Duration::from_secs(900);
+/// Configuring unpacked packages can take as long as an installation.
+const CONFIGURE_TIMEOUT: Duration = Duration::from_secs(900);
 
 const FRONTEND: &str = "/var/lib/dpkg/lock-frontend";
 /// dpkg's journal of changes to its records; files named by digits are left by an interruption.
 const UPDATES: &str = "/var/lib/dpkg/updates";
 
-/// Finishes what an earlier dpkg was killed at. `broken` are the packages that dpkg's records show as half done.
+/// Finishes an interrupted dpkg run. `broken` lists the packages that dpkg records as partly installed.
 pub async fn repair(context: &Context, broken: &[String]) -> Result<bool, Problem> {
     if broken.is_empty() && !interrupted(&context.paths.at(UPDATES)) {
         return Ok(false);
@@ -33,13 +33,13 @@ pub async fn repair(context: &Context, broken: &[String]) -> Result<bool, Proble
             broken.join(", ")
         ),
     });
-    let _held = take(&context.paths.at(FRONTEND), LOCK_WAIT).await?;
+    let _held = acquire_lock(&context.paths.at(FRONTEND), LOCK_WAIT).await?;
     Tool::new("dpkg")
         .args(["--force-confold", "--force-confdef", "--configure", "-a"])
         .env("DEBIAN_FRONTEND", "noninteractive")
-        // Tells dpkg that its frontend, we, holds the lock.
+        // Tells dpkg that the caller holds the frontend lock.
         .env("DPKG_FRONTEND_LOCKED", "1")
-        .timeout(CONFIGURE)
+        .timeout(CONFIGURE_TIMEOUT)
         .ok()
         .await
         .map_err(|problem| {
@@ -48,7 +48,7 @@ pub async fn repair(context: &Context, broken: &[String]) -> Result<bool, Proble
                 ..problem
             }
             .because("dpkg was interrupted earlier and cannot finish")
-            .next("run `dpkg --configure -a` on the node and look at what it says")
+            .next("run `dpkg --configure -a` on the node and fix the errors that it reports")
         })?;
     Ok(true)
 }
@@ -65,7 +65,7 @@ fn interrupted(updates: &Path) -> bool {
 }
 
 /// Holds the lock until the file is dropped.
-async fn take(path: &Path, patience: Duration) -> Result<File, Problem> {
+async fn acquire_lock(path: &Path, timeout: Duration) -> Result<File, Problem> {
     let broken = |what: String| Problem::new("dpkg-lock", what).at(path.display().to_string());
     let file = OpenOptions::new()
         .create(true)
@@ -73,7 +73,7 @@ async fn take(path: &Path, patience: Duration) -> Result<File, Problem> {
         .write(true)
         .open(path)
         .map_err(|error| broken(format!("cannot open dpkg's lock: {error}")))?;
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     loop {
         match try_lock(&file) {
             Ok(()) => return Ok(file),
@@ -81,9 +81,9 @@ async fn take(path: &Path, patience: Duration) -> Result<File, Problem> {
                 tokio::time::sleep(LOCK_RETRY).await;
             }
             Err(Errno::EAGAIN | Errno::EACCES) => {
-                let waited = patience.as_secs();
+                let waited = timeout.as_secs();
                 return Err(broken(format!("dpkg is still locked after {waited} s"))
-                    .because("another package manager runs on the node")
+                    .because("another package manager is running on the node")
                     .next("let it finish or stop it; the order is then tried again"));
             }
             Err(error) => return Err(broken(format!("cannot lock dpkg: {error}"))),
@@ -91,7 +91,7 @@ async fn take(path: &Path, patience: Duration) -> Result<File, Problem> {
     }
 }
 
-/// A lock of the open file: unlike a process's own, no other open or close of the file drops it.
+/// Takes an open file description lock. Unlike a process lock, it survives when another descriptor of the file is closed.
 fn try_lock(file: &File) -> nix::Result<()> {
     let whole = libc::flock {
         l_type: libc::F_WRLCK as libc::c_short,
@@ -118,13 +118,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_held_lock_is_waited_for_and_given_up_in_time() {
+    async fn waits_for_a_held_lock_until_the_timeout() {
         let folder = tempfile::tempdir().expect("folder");
         let path = folder.path().join("lock");
-        let held = take(&path, Duration::ZERO).await.expect("free");
-        let problem = take(&path, Duration::ZERO).await.expect_err("held");
+        let held = acquire_lock(&path, Duration::ZERO).await.expect("free");
+        let problem = acquire_lock(&path, Duration::ZERO).await.expect_err("held");
         assert_eq!(problem.code, "dpkg-lock");
-        let waiting = take(&path, Duration::from_secs(20));
+        let waiting = acquire_lock(&path, Duration::from_secs(20));
         let release = async {
             tokio::task::yield_now().await;
             drop(held);

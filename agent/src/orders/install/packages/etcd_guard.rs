@@ -1,4 +1,4 @@
-//! Keeps Debian's etcd-server from starting a cluster when it is installed. A condition on its unit holds until this node has a
+//! Keeps Debian's etcd-server from starting a cluster when it is installed. A condition on its unit blocks it until this node has a
 //! member's configuration.
 
 use crate::host::{files, service};
@@ -20,6 +20,6 @@ pub async fn place(paths: &Paths) -> Result<(), Problem> {
     if files::read_optional(&file)?.is_none() {
         files::write_atomic(&file, CONDITION.as_bytes(), 0o644)?;
     }
-    // Also when an earlier run was killed after it wrote.
+    // Always reload, because an earlier run may have been interrupted after writing the file.
     service::daemon_reload().await
 }

@@ -11,9 +11,9 @@ const FORMAT: &str =
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Installed {
     packages: BTreeMap<String, Package>,
-    /// Virtual name -> the package that provides it, and the version it is provided with, empty without one.
+    /// Maps a virtual package to its provider and the provided version, which may be empty.
     provided: BTreeMap<String, (String, String)>,
-    /// Packages that an interrupted dpkg left half done.
+    /// Packages that an interrupted dpkg left partly installed.
     pub broken: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ impl Installed {
                 "half-installed" | "unpacked" | "half-configured" => {
                     installed.broken.push(name.to_owned());
                 }
-                // "not-installed" and "config-files": gone.
+                // "not-installed" and "config-files" mean that the package was removed.
                 _ => {}
             }
         }
@@ -67,7 +67,7 @@ impl Installed {
             .insert(name.to_owned(), Package { version, held });
     }
 
-    /// The version of the package of that very name.
+    /// The version of the package with exactly this name.
     pub fn version(&self, name: &str) -> Option<&str> {
         self.packages
             .get(name)
@@ -78,7 +78,7 @@ impl Installed {
         self.packages.get(name).is_some_and(|package| package.held)
     }
 
-    /// The version under which the name is there, by itself or through another package.
+    /// The version of the package with this name, or the version in which another package provides it.
     pub fn answers_to(&self, name: &str) -> Option<&str> {
         self.version(name)
             .or_else(|| self.provided.get(name).map(|it| it.1.as_str()))
@@ -109,7 +109,7 @@ dbus\t1.14\tinstall\ttriggers-pending\tdefault-dbus-system-bus (= 1.14), dbus-bi
 ";
 
     #[test]
-    fn reads_what_is_there_held_and_half_done() {
+    fn parses_installed_held_and_broken_packages() {
         let installed = Installed::parse(LISTING);
         assert_eq!(installed.version("kubeadm"), Some("1.33.13-1.1"));
         assert!(installed.held("kubeadm"));
@@ -121,7 +121,7 @@ dbus\t1.14\tinstall\ttriggers-pending\tdefault-dbus-system-bus (= 1.14), dbus-bi
     }
 
     #[test]
-    fn a_package_answers_to_what_it_provides() {
+    fn a_virtual_package_resolves_to_its_provider() {
         let installed = Installed::parse(LISTING);
         assert_eq!(installed.version("containerd"), None);
         assert_eq!(installed.answers_to("containerd"), Some(""));

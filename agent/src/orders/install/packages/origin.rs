@@ -8,13 +8,13 @@ use std::cmp::Ordering;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Way {
-    /// Installed, and as new as what was delivered.
+    /// Installed, and at least as new as any artifact.
     Present,
     /// The .deb with this digest.
     Artifact(String),
-    /// Delivered as a plain program.
+    /// Installed from a binary artifact.
     Binary,
-    /// From the apt source: what `apt-get install` is given.
+    /// Installed from the apt source, with this argument to `apt-get install`.
     Source(String),
     Missing(Problem),
 }
@@ -25,7 +25,7 @@ pub struct Offer<'a> {
     pub apt: bool,
 }
 
-/// As Debian's policy has it: letters, digits, plus, minus and dot. So no name can pass for an option or for a file.
+/// Follows Debian policy (letters, digits, plus, minus and dot), so that apt cannot mistake a name for an option or a file.
 fn is_package_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit())
         && name
@@ -33,16 +33,16 @@ fn is_package_name(name: &str) -> bool {
             .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"+-.".contains(&b))
 }
 
-/// Decides for one wanted package. An artifact goes before the apt source, as it needs no network and is one exact file.
+/// Chooses the source of one package. An artifact takes precedence over apt, because it needs no network and is one exact file.
 pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
     if !is_package_name(package) {
         let shown: String = package.chars().take(100).collect();
         return Way::Missing(
             Problem::new(
                 "package-malformed",
-                format!("{shown:?} is no package's name"),
+                format!("{shown:?} is not a valid package name"),
             )
-            .because("coordinator and agent of different versions"),
+            .because("the coordinator and the agent have different versions"),
         );
     }
     let asked = asked(package, cluster);
@@ -70,7 +70,7 @@ pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
     }
     if offer.apt {
         return Way::Source(match asked {
-            // With Debian's revision it is one version, otherwise any revision of it.
+            // A version with a Debian revision is exact. Without one, any revision matches.
             Some(asked) if asked.contains('-') => format!("{package}={asked}"),
             Some(asked) => format!("{package}={asked}-*"),
             None => package.to_owned(),
@@ -79,7 +79,7 @@ pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
     Way::Missing(missing(package, asked, present))
 }
 
-/// A provided name may carry no version; then it is as good as any.
+/// A virtual package may have no version, which counts as new enough.
 fn not_older(version: &str, than: &str) -> bool {
     version.is_empty() || compare(version, than) != Ordering::Less
 }
@@ -109,7 +109,7 @@ fn provider<'a>(artifacts: &'a [ArtifactRef], package: &str) -> Option<&'a Artif
 /// The programs that are installed as plain files, where they are not packaged.
 pub const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 
-/// The delivered program of that name in the cluster's version.
+/// The binary artifact with this name in the cluster's version.
 pub fn program<'a>(
     artifacts: &'a [ArtifactRef],
     name: &str,
@@ -122,7 +122,7 @@ pub fn program<'a>(
     of_kind(artifacts, ArtifactKind::Binary)
         .filter(|artifact| PROGRAMS.contains(&name) && artifact.name == name)
         .filter(|artifact| fits(&artifact.version))
-        // One that says its version before one that says nothing.
+        // Prefer an artifact that declares its version.
         .max_by_key(|artifact| !artifact.version.is_empty())
 }
 
@@ -135,7 +135,7 @@ pub fn of_kind(
         .filter(move |artifact| artifact.kind() == kind)
 }
 
-/// The .deb artifacts that could be installed here: of each package the newest, if it is newer than what is there.
+/// The installable .deb artifacts: the newest of each package, if it is newer than the installed version.
 pub fn candidates<'a>(
     artifacts: &'a [ArtifactRef],
     cluster: &ClusterConfig,
@@ -170,36 +170,36 @@ fn missing(package: &str, asked: Option<&str>, present: Option<&str>) -> Problem
     Problem::new("package-missing", format!("no source for the package {wanted}"))
         .at(package)
         .because(format!(
-            "{there}, no artifact holds it, and the cluster file allows no apt source"
+            "{there}, no artifact contains it, and the cluster file allows no apt source"
         ))
         .next(format!(
-            "quorate artifacts add the .deb of {wanted} and of what it depends on, or allow apt sources in the cluster file (install.hostSources, install.apt)"
+            "add the .deb files of {wanted} and its dependencies with `quorate artifacts add`, or allow apt sources in the cluster file (install.hostSources, install.apt)"
         ))
 }
 
-/// Beside the package a program would be a second one: which of them runs would depend on the path, and on what dpkg does to the unit.
+/// A binary must not be installed next to the package. Which one runs would depend on PATH and on dpkg's changes to the unit.
 fn packaged(package: &str, there: &str, cluster: &ClusterConfig) -> Problem {
     let wanted = cluster.version.trim_start_matches('v');
     let remove = format!("on this node: apt-get remove {package}");
     let next = match compare(there, wanted) {
         Ordering::Less => {
             format!(
-                "{remove}; or have it upgraded: quorate artifacts add the .deb of {package} {wanted}"
+                "{remove}; or, to upgrade it, add the .deb file of {package} {wanted} with `quorate artifacts add`"
             )
         }
-        // apt takes no package back.
+        // apt does not downgrade packages.
         Ordering::Equal | Ordering::Greater => remove,
     };
     Problem::new(
         "program-packaged",
-        format!("{package} {there} is installed, the cluster needs {wanted}"),
+        format!("{package} {there} is installed, but the cluster needs {wanted}"),
     )
     .at(package)
-    .because("it is a package, which the program among the artifacts does not replace")
+    .because("it is installed as a package, and a binary artifact cannot replace a package")
     .next(next)
 }
 
-/// The upstream version that a package must have, if the cluster's version says so.
+/// The upstream version that a package must have, if it follows the cluster's version.
 pub fn asked<'a>(package: &str, cluster: &'a ClusterConfig) -> Option<&'a str> {
     let follows = match cluster.distribution() {
         Distribution::Kubeadm => matches!(package, "kubeadm" | "kubelet" | "kubectl"),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wanted_package_has_one_way() {
+    fn chooses_a_source_for_each_package() {
         let runc = [
             deb("runc", "1.1.5"),
             deb("runc", "1.1.12"),
@@ -332,9 +332,9 @@ mod tests {
         }
     }
 
-    /// An old kubelet would stay, and an old kubeadm fail only when it is to form the cluster.
+    /// Otherwise an old kubelet would remain, and an old kubeadm would fail only during bootstrap.
     #[test]
-    fn a_program_replaces_no_package() {
+    fn a_binary_does_not_replace_a_package() {
         let programs = PROGRAMS.map(binary);
         for (version, apt, upgrades) in [
             ("1.32.0-1.1", false, true),
@@ -359,9 +359,8 @@ mod tests {
         }
     }
 
-    /// As apt takes it.
     #[test]
-    fn a_version_of_the_source_is_asked_for_with_or_without_its_revision() {
+    fn apt_versions_match_with_or_without_a_revision() {
         for (version, expected) in [
             ("", "etcd-server"),
             ("3.5.16", "etcd-server=3.5.16-*"),
@@ -382,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_package_is_named_with_the_way_out() {
+    fn a_missing_package_is_reported_with_a_next_step() {
         let there = installed(&[("kubelet", "1.30.0-1.1")]);
         let offer = Offer {
             installed: &there,
@@ -390,7 +389,7 @@ mod tests {
             apt: false,
         };
         let Way::Missing(problem) = way("kubelet", &cluster(), &offer) else {
-            panic!("kubelet of another version is no kubelet");
+            panic!("a kubelet of another version must count as missing");
         };
         assert!(problem.what.contains("kubelet 1.33.13"), "{problem}");
         assert!(problem.cause.contains("1.30.0-1.1"), "{problem}");
@@ -398,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn candidates_are_the_newest_that_are_not_there() {
+    fn candidates_are_the_newest_uninstalled_versions() {
         let artifacts = [
             deb("runc", "1.1.5"),
             deb("runc", "1.1.12"),

@@ -6,8 +6,8 @@ use crate::host::tool::Tool;
 use quorate_proto::v1::{ClusterConfig, Distribution};
 use std::time::Duration;
 
-/// A program tells its version at once, or is broken.
-const TELL: Duration = Duration::from_secs(20);
+/// A working binary prints its version immediately.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// `containers`: whether the node runs a kubelet.
 pub async fn names(
@@ -27,12 +27,13 @@ pub async fn names(
             continue;
         }
         let way = way(name, cluster, offer);
-        let there = match way {
-            // Only then its version matters; asking costs a start of the program.
+        let installed_version = match way {
+            // Run the binary only when its version matters.
             Way::Missing(_) | Way::Source(_) => version(name).await,
             Way::Present | Way::Artifact(_) | Way::Binary => None,
         };
-        let right = there.is_some_and(|there| same(&there, &cluster.version));
+        let right = installed_version
+            .is_some_and(|installed_version| same(&installed_version, &cluster.version));
         if is_wanted(name, &way, right, from_source) {
             from_source |= matches!(way, Way::Source(_));
             names.push(name.to_owned());
@@ -41,7 +42,7 @@ pub async fn names(
     names
 }
 
-/// One that is there in the `right` version needs no source. kubectl is only a help: it comes along from where the others come.
+/// A binary that is already installed in the `right` version needs no source. kubectl is optional, and uses apt only if the others do.
 fn is_wanted(name: &str, way: &Way, right: bool, others_from_source: bool) -> bool {
     match way {
         Way::Present | Way::Artifact(_) | Way::Binary => true,
@@ -54,7 +55,7 @@ pub fn same(one: &str, other: &str) -> bool {
     one.trim_start_matches('v') == other.trim_start_matches('v')
 }
 
-/// What the program in the path says of itself: `v1.33.13`.
+/// The version that the binary in PATH reports, such as `v1.33.13`.
 pub async fn version(program: &str) -> Option<String> {
     let arguments: &[&str] = match program {
         "kubeadm" => &["version", "-o", "short"],
@@ -63,13 +64,13 @@ pub async fn version(program: &str) -> Option<String> {
     };
     let run = Tool::new(program)
         .args(arguments.iter().copied())
-        .timeout(TELL)
+        .timeout(VERSION_TIMEOUT)
         .ok()
         .await;
-    word(&run.ok()?.stdout)
+    parse_version(&run.ok()?.stdout)
 }
 
-fn word(text: &str) -> Option<String> {
+fn parse_version(text: &str) -> Option<String> {
     let is_version = |word: &&str| {
         word.strip_prefix('v')
             .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
@@ -84,7 +85,7 @@ mod tests {
     use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
 
     #[test]
-    fn a_program_without_a_source_is_wanted_unless_it_is_there() {
+    fn a_binary_without_a_source_is_required_unless_installed() {
         let missing = Way::Missing(Problem::new("x", "x"));
         let source = Way::Source("x".into());
         for (name, way, right, from_source, wanted) in [
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_as_the_programs_print_them() {
+    fn parses_the_version_output_of_each_binary() {
         for (text, version) in [
             ("v1.33.13\n", Some("v1.33.13")),
             ("Kubernetes v1.33.13\n", Some("v1.33.13")),
@@ -113,12 +114,12 @@ mod tests {
             ),
             ("very sorry\n", None),
         ] {
-            assert_eq!(word(text).as_deref(), version, "{text}");
+            assert_eq!(parse_version(text).as_deref(), version, "{text}");
         }
     }
 
     #[tokio::test]
-    async fn only_nodes_of_kubernetes_want_its_programs() {
+    async fn only_kubernetes_nodes_require_its_binaries() {
         let program = |name: &str| ArtifactRef {
             name: name.into(),
             kind: ArtifactKind::Binary as i32,

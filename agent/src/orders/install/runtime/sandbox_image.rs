@@ -7,7 +7,7 @@ use quorate_proto::debian::version::compare;
 use quorate_proto::v1::ClusterConfig;
 use std::collections::BTreeSet;
 
-/// `hosts`: what the host's own configuration names. Returns `None` to leave the choice to containerd.
+/// `hosts`: the image in the host's own configuration. Returns `None` to leave the choice to containerd.
 pub async fn image(
     cluster: &ClusterConfig,
     documents: &Documents,
@@ -26,7 +26,7 @@ pub async fn image(
     choose(repository, hosts, kubeadms, present).map(str::to_owned)
 }
 
-/// An image that is on the node goes before one that has to be pulled.
+/// Prefers an image that is on the node to one that has to be pulled.
 fn choose<'a>(
     repository: &str,
     hosts: Option<&'a str>,

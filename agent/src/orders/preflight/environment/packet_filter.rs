@@ -7,63 +7,63 @@ use quorate_proto::v1::{Finding, Problem};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Some thousand rules, on a busy machine.
-const LIST: Duration = Duration::from_secs(10);
+/// Enough to list thousands of rules on a busy machine.
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The kernel's rules as nft tells them; none if there is no nft.
+/// Returns the ruleset from nft, or `None` if nft is unavailable.
 pub async fn rules() -> Option<Value> {
     let list = Tool::new("nft").args(["--json", "list", "ruleset"]);
-    let listed = list.timeout(LIST).ok().await.ok()?;
+    let listed = list.timeout(LIST_TIMEOUT).ok().await.ok()?;
     serde_json::from_str(&listed.stdout).ok()
 }
 
 pub fn judge(rules: Option<&Value>) -> Finding {
     const NAME: &str = "PacketFilter";
-    let closed: Vec<String> = rules.map(closed).unwrap_or_default();
-    if closed.is_empty() {
-        return ok(NAME, "incoming packets are let in");
+    let default_deny_chains: Vec<String> = rules.map(default_deny_chains).unwrap_or_default();
+    if default_deny_chains.is_empty() {
+        return ok(NAME, "incoming packets are accepted by default");
     }
-    let chains = closed.join(", ");
+    let chains = default_deny_chains.join(", ");
     warning(
         NAME,
         Problem::new(
             "packet-filter",
-            format!("incoming packets are let in by rules only: {chains}"),
+            format!("these input chains deny packets by default: {chains}"),
         )
         .at("nft list ruleset")
-        .because("what no rule names is dropped or rejected, also if it comes from the cluster's nodes and pods")
-        .next("let in what the other nodes and the pods' network send, if that is not done"),
+        .because("packets that no rule accepts are dropped or rejected, including those from the cluster's nodes and pods")
+        .next("make sure that the rules accept traffic from the other nodes and the pod network"),
     )
 }
 
-/// Chains of incoming packets that let nothing in which no rule has let in.
-fn closed(rules: &Value) -> Vec<String> {
+/// Returns the input chains that drop or reject packets by default.
+fn default_deny_chains(rules: &Value) -> Vec<String> {
     let items = || array(&rules["nftables"]).iter();
     let input = items()
         .map(|item| &item["chain"])
         .filter(|chain| chain["hook"] == "input");
-    let ends = |chain: &&Value| {
+    let denies = |chain: &&Value| {
         let of_chain = |rule: &&Value| {
             let same = |field: &str, name: &str| rule[field] == chain[name];
             same("family", "family") && same("table", "table") && same("chain", "name")
         };
         let mut rules = items().map(|item| &item["rule"]).filter(of_chain);
-        chain["policy"] == "drop" || rules.any(takes_all)
+        chain["policy"] == "drop" || rules.any(denies_all)
     };
     let name = |chain: &Value| {
         let part = |field: &str| chain[field].as_str().unwrap_or_default().to_owned();
         [part("family"), part("table"), part("name")].join(" ")
     };
-    input.filter(ends).map(name).collect()
+    input.filter(denies).map(name).collect()
 }
 
-/// A rule without a condition that drops or rejects.
-fn takes_all(rule: &Value) -> bool {
+/// Whether the rule drops or rejects unconditionally.
+fn denies_all(rule: &Value) -> bool {
     let names = array(&rule["expr"]).iter().filter_map(Value::as_object);
     let names: Vec<&str> = names.flat_map(|it| it.keys()).map(String::as_str).collect();
-    let ends = |name: &&str| ["drop", "reject"].contains(name);
-    let plain = |name: &&str| ends(name) || ["counter", "log"].contains(name);
-    names.iter().any(ends) && names.iter().all(plain)
+    let denies = |name: &&str| ["drop", "reject"].contains(name);
+    let plain = |name: &&str| denies(name) || ["counter", "log"].contains(name);
+    names.iter().any(denies) && names.iter().all(plain)
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_lets_nothing_else_in_is_worth_a_word() {
+    fn only_default_deny_input_chains_are_reported() {
         let ssh = json!([{"match": {"right": 22}}, {"accept": null}]);
         let one = json!([{"match": {"right": "10.0.0.66"}}, {"drop": null}]);
         let rest = json!([{"counter": {"packets": 0}}, {"reject": {"type": "icmpx"}}]);

@@ -1,4 +1,4 @@
-//! The name servers that CoreDNS will forward to. It takes them from the file that the kubelet gives to pods.
+//! Checks the name servers that CoreDNS will forward to. It reads them from the resolv.conf that the kubelet gives to pods.
 
 use crate::findings::{ok, warning};
 use crate::kubeadm::user_settings::Documents;

@@ -24,7 +24,7 @@ pub fn check(paths: &Paths, kernel: &str) -> Finding {
     judge(config(paths, kernel))
 }
 
-/// The first configuration that is found: compressed ones count as there, but are not read.
+/// The first configuration that is found. A compressed one is accepted without being read.
 enum Config {
     Absent,
     Compressed(&'static str),
@@ -53,10 +53,10 @@ fn judge(config: Config) -> Finding {
         Config::Absent => {
             return fatal(
                 NAME,
-                Problem::new("kernel-config", "the kernel's configuration cannot be checked: none is found")
+                Problem::new("kernel-config", "cannot find the kernel's build configuration")
                     .at("/boot")
                     .because("this host shares another machine's kernel, or its kernel package is not installed")
-                    .next("if the kernel is known to run containers, name SystemVerification in ignore_preflight_errors"),
+                    .next("if the kernel is known to run containers, add SystemVerification to ignorePreflightErrors"),
             );
         }
         Config::Compressed(place) => return ok(NAME, format!("kernel configuration in {place}")),
