@@ -1,4 +1,4 @@
-//! Where the local member of either distribution answers, and with which client certificate.
+//! Finds the address and the client certificate for the local etcd member of either distribution.
 
 use crate::host::files;
 use crate::net::http::authority;
@@ -11,20 +11,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Both distributions serve clients there.
+/// The client port in both distributions.
 pub const CLIENT_PORT: u16 = 2379;
-/// The loopbacks, in the order in which they are tried: kubeadm has etcd listen on that of the family of the node's address, and on no
-/// other.
+/// The loopback addresses, in the order in which they are tried. With kubeadm, etcd listens only on the one that has the same IP family
+/// as the node's address.
 pub(super) const LOOPBACKS: [&str; 2] = ["127.0.0.1", "::1"];
 
 /// One member's address and the credentials that every member of its cluster accepts.
 #[derive(Clone, Debug)]
 pub struct EtcdAccess {
     authority: String,
-    /// Where it is if nobody listens there.
+    /// The address to try if the first one refuses the connection.
     other: Option<String>,
     tls: Arc<ClientConfig>,
-    /// Where on this machine calls come from, in each family; unset: the kernel's choice.
+    /// The source address for each IP family. If unset, the kernel chooses.
     from: Option<[SocketAddr; 2]>,
 }
 
@@ -36,27 +36,27 @@ struct Credentials {
 }
 
 impl EtcdAccess {
-    /// The local member's; `None` on a node that holds no client certificate, which is no member's node.
+    /// Access to the local member. `None` if the node has no etcd client certificate, which means that it is not a member.
     pub fn locate(paths: &Paths) -> Result<Option<Self>, Problem> {
         let candidates = candidates(paths);
-        let Some(files) = candidates.iter().find(|files| files.all_there()) else {
+        let Some(files) = candidates.iter().find(|files| files.all_exist()) else {
             return Ok(None);
         };
         let [first, other] = LOOPBACKS.map(|host| authority(host, CLIENT_PORT));
         let access = Self::with_files(first, files)?;
-        Ok(Some(access.or_at(other)))
+        Ok(Some(access.with_fallback(other)))
     }
 
-    /// [`Self::locate`] for orders that only make sense on a member.
+    /// Like [`Self::locate`], but fails on a node that is not a member.
     pub fn required(paths: &Paths) -> Result<Self, Problem> {
         Self::locate(paths)?.ok_or_else(|| {
             Problem::new(
                 "etcd-credentials-missing",
-                "this node has no client certificate for etcd",
+                "this node has no etcd client certificate",
             )
             .at(paths.etcd_pki().display().to_string())
-            .because("the node is no member, or it was reset")
-            .next("send the order to a node that is a member")
+            .because("the node is not an etcd member, or it was reset")
+            .next("use a node that is an etcd member")
         })
     }
 
@@ -71,18 +71,18 @@ impl EtcdAccess {
         })
     }
 
-    /// The same member, which may listen there instead.
-    pub(super) fn or_at(self, other: String) -> Self {
+    /// Adds a fallback address for the same member.
+    pub(super) fn with_fallback(self, other: String) -> Self {
         EtcdAccess {
             other: Some(other),
             ..self
         }
     }
 
-    /// The same member, called from one of these places on this machine: that of its own family.
-    pub fn from(&self, places: [SocketAddr; 2]) -> Self {
+    /// Makes connections originate from whichever of these local addresses has the member's IP family.
+    pub fn from(&self, sources: [SocketAddr; 2]) -> Self {
         EtcdAccess {
-            from: Some(places),
+            from: Some(sources),
             ..self.clone()
         }
     }
@@ -127,10 +127,10 @@ impl EtcdAccess {
         Self::with_pem(authority, &ca, &certificate, &key).map_err(|error| {
             Problem::new(
                 "etcd-credentials-unusable",
-                format!("cannot use the client certificate for etcd: {error}"),
+                format!("cannot use the etcd client certificate: {error}"),
             )
             .at(files.certificate.display().to_string())
-            .because("a half-written or hand-edited file")
+            .because("the file is incomplete or was edited by hand")
             .next("reset the node and join it again")
         })
     }
@@ -145,14 +145,14 @@ impl Credentials {
         }
     }
 
-    fn all_there(&self) -> bool {
+    fn all_exist(&self) -> bool {
         [&self.ca, &self.certificate, &self.key]
             .iter()
             .all(|file| file.is_file())
     }
 }
 
-/// In the order of preference. A node is in one cluster at most, so that the first complete set is the right one.
+/// In order of preference. A node belongs to at most one cluster, so the first complete set is the right one.
 fn candidates(paths: &Paths) -> [Credentials; 3] {
     let own = paths.etcd_pki();
     let kubernetes = paths.kubernetes().join("pki");
@@ -164,7 +164,7 @@ fn candidates(paths: &Paths) -> [Credentials; 3] {
     ]
 }
 
-/// "https://host:port" with an optional slash at the end; anything else is no client URL of ours.
+/// The `host:port` of a URL of the form `https://host:port`, with an optional trailing slash. `None` for any other URL.
 fn authority_of(client_url: &str) -> Option<&str> {
     let authority = client_url.strip_prefix("https://")?.trim_end_matches('/');
     let uri: http::Uri = format!("https://{authority}").parse().ok()?;
@@ -178,7 +178,7 @@ mod tests {
     use std::time::{Duration, SystemTime};
 
     #[test]
-    fn client_urls() {
+    fn parses_client_urls() {
         for (url, expected) in [
             ("https://10.0.0.1:2379", Some("10.0.0.1:2379")),
             ("https://10.0.0.1:2379/", Some("10.0.0.1:2379")),

@@ -1,5 +1,5 @@
 //! Clears the alarms that a recovered member inherits. They are stored in etcd's database, so they survive both a forced new cluster and
-//! a restore, and while one stands etcd refuses writes and fails its health check.
+//! a restore, and while one is active etcd refuses writes and fails its health check.
 
 use super::{EtcdAccess, EtcdClient, EtcdFailure};
 use crate::context::Context;
@@ -7,27 +7,27 @@ use quorate_proto::etcd::alarm_request::AlarmAction;
 use quorate_proto::etcd::{AlarmMember, AlarmType};
 use quorate_proto::v1::Problem;
 
-/// The member must have a leader. Once another member votes, the alarms are those of a running cluster, and stay.
+/// The member must have a leader. If there is a second voter, the alarms belong to a running cluster and are left alone.
 pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem> {
     // Defragmenting a full database takes minutes.
     let client = EtcdClient::new(access, context.time_left());
-    let told = |failure: EtcdFailure| failure.problem();
-    let alarms = client.alarms().await.map_err(told)?;
-    let members = client.member_list(false).await.map_err(told)?;
+    let to_problem = |failure: EtcdFailure| failure.problem();
+    let alarms = client.alarms().await.map_err(to_problem)?;
+    let members = client.member_list(false).await.map_err(to_problem)?;
     if alarms.is_empty() || members.iter().filter(|it| !it.is_learner).count() > 1 {
         return Ok(());
     }
     let own = client
         .status()
         .await
-        .map_err(told)?
+        .map_err(to_problem)?
         .header
         .unwrap_or_default();
     let is_full = |it: &&AlarmMember| it.alarm() == AlarmType::Nospace;
     let (full, corrupt): (Vec<&AlarmMember>, Vec<&AlarmMember>) = alarms.iter().partition(is_full);
     if corrupt.iter().any(|it| it.member_id == own.member_id) {
         return Err(Problem::new("etcd-corrupt", "etcd has marked this member's data as corrupt")
-            .because("a CORRUPT alarm names the member that the recovery continues from")
+            .because("the member that the cluster is being recovered from has a CORRUPT alarm")
             .next("recover from a snapshot; or accept this data with `etcdctl alarm disarm`, and run the command again"));
     }
     let disarm = async |alarm: &AlarmMember| {
@@ -37,9 +37,9 @@ pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem
             alarm.member_id
         ));
         let disarmed = client.set_alarm(alarm, AlarmAction::Deactivate).await;
-        disarmed.map_err(told)
+        disarmed.map_err(to_problem)
     };
-    // These first, because etcd does not compact while one stands.
+    // Disarm CORRUPT alarms first, because etcd does not compact while one is active.
     for alarm in corrupt {
         disarm(alarm).await?;
     }
@@ -47,9 +47,12 @@ pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem
         context.say("etcd's database was full; compacting and defragmenting it");
         // etcd refuses a revision that is already compacted, as it is after a restore.
         if let Err(failure) = client.compact(own.revision).await {
-            context.say(format!("etcd did not compact: {}", failure.problem().what));
+            context.say(format!(
+                "etcd compaction failed: {}",
+                failure.problem().what
+            ));
         }
-        client.defragment().await.map_err(told)?;
+        client.defragment().await.map_err(to_problem)?;
     }
     for alarm in full {
         disarm(alarm).await?;

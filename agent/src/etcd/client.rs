@@ -1,4 +1,4 @@
-//! The calls to one member, each bounded in time.
+//! A gRPC client for one etcd member. Every call has a timeout.
 
 use super::{EtcdAccess, EtcdFailure, connect};
 use quorate_proto::etcd::alarm_request::AlarmAction;
@@ -20,7 +20,7 @@ use tonic::{Response, Status, Streaming};
 /// Any key serves to prove that reads are linearizable; it need not exist.
 const PROBE_KEY: &[u8] = b"quorate/probe";
 
-/// A connection to one member. Cheap to make: it dials on the first call.
+/// A connection to one member. It is cheap to create, because it connects on the first call.
 #[derive(Clone, Debug)]
 pub struct EtcdClient {
     channel: Channel,
@@ -29,7 +29,7 @@ pub struct EtcdClient {
 }
 
 impl EtcdClient {
-    /// `within` bounds each single call, dialling included.
+    /// `within` is the timeout of each call, including the time to connect.
     pub fn new(access: &EtcdAccess, within: Duration) -> Self {
         EtcdClient {
             channel: connect::channel(access, within),
@@ -38,24 +38,24 @@ impl EtcdClient {
         }
     }
 
-    /// What this member says of itself; the one call that a learner and a member without a leader answer too.
+    /// The member's own status. This is the only call that learners and members without a leader also answer.
     pub async fn status(&self) -> Result<StatusResponse, EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.bounded(client.status(StatusRequest {})).await
+        self.call(client.status(StatusRequest {})).await
     }
 
-    /// The members as this one knows them. `linearizable` asks for the leader's word, where etcd >= 3.5 can.
+    /// The member list as this member sees it. `linearizable` confirms it with the leader, on etcd 3.5 and later.
     pub async fn member_list(&self, linearizable: bool) -> Result<Vec<Member>, EtcdFailure> {
         let mut client = ClusterClient::new(self.channel.clone());
         let response = self
-            .bounded(client.member_list(MemberListRequest { linearizable }))
+            .call(client.member_list(MemberListRequest { linearizable }))
             .await?;
         Ok(response.members)
     }
 
     pub async fn alarms(&self) -> Result<Vec<AlarmMember>, EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        let response = self.bounded(client.alarm(AlarmRequest::default())).await?;
+        let response = self.call(client.alarm(AlarmRequest::default())).await?;
         Ok(response.alarms)
     }
 
@@ -71,7 +71,7 @@ impl EtcdClient {
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        self.bounded(client.alarm(request)).await.map(drop)
+        self.call(client.alarm(request)).await.map(drop)
     }
 
     /// Discards the history before this revision, and returns once it is gone from the database.
@@ -81,18 +81,18 @@ impl EtcdClient {
             revision,
             physical: true,
         };
-        self.bounded(client.compact(request)).await.map(drop)
+        self.call(client.compact(request)).await.map(drop)
     }
 
-    /// Shrinks this member's database file. The member serves nothing meanwhile.
+    /// Shrinks this member's database file. The member serves no requests in the meantime.
     pub async fn defragment(&self) -> Result<(), EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.bounded(client.defragment(DefragmentRequest {}))
+        self.call(client.defragment(DefragmentRequest {}))
             .await
             .map(drop)
     }
 
-    /// Succeeds only while a quorum follows a leader, and once this member has applied all that was committed before.
+    /// Succeeds only if a quorum follows a leader and this member has applied all earlier commits.
     pub async fn linearizable_read(&self) -> Result<(), EtcdFailure> {
         let mut client = KvClient::new(self.channel.clone());
         let request = RangeRequest {
@@ -100,24 +100,24 @@ impl EtcdClient {
             limit: 1,
             ..RangeRequest::default()
         };
-        self.bounded(client.range(request)).await.map(|_| ())
+        self.call(client.range(request)).await.map(|_| ())
     }
 
-    /// What is written with a lease goes with it: when it is revoked, or after that time.
+    /// Grants a lease with this TTL. Keys written with the lease are deleted when it is revoked or expires.
     pub async fn lease(&self, time: Duration) -> Result<i64, EtcdFailure> {
         let mut client = LeaseClient::new(self.channel.clone());
         let request = LeaseGrantRequest {
             ttl: i64::try_from(time.as_secs()).unwrap_or(i64::MAX),
             id: 0,
         };
-        let response = self.bounded(client.lease_grant(request)).await?;
+        let response = self.call(client.lease_grant(request)).await?;
         Ok(response.id)
     }
 
     pub async fn revoke(&self, lease: i64) -> Result<(), EtcdFailure> {
         let mut client = LeaseClient::new(self.channel.clone());
         let request = LeaseRevokeRequest { id: lease };
-        self.bounded(client.lease_revoke(request)).await.map(|_| ())
+        self.call(client.lease_revoke(request)).await.map(|_| ())
     }
 
     pub async fn put(&self, key: String, lease: i64) -> Result<(), EtcdFailure> {
@@ -127,10 +127,10 @@ impl EtcdClient {
             lease,
             ..PutRequest::default()
         };
-        self.bounded(client.put(request)).await.map(|_| ())
+        self.call(client.put(request)).await.map(|_| ())
     }
 
-    /// Those that begin so and end in an ASCII letter or digit, as a majority has them.
+    /// Lists, with a linearizable read, the keys that consist of this prefix and ASCII letters or digits.
     pub async fn keys(&self, prefix: &str) -> Result<Vec<String>, EtcdFailure> {
         let mut client = KvClient::new(self.channel.clone());
         let request = RangeRequest {
@@ -138,7 +138,7 @@ impl EtcdClient {
             range_end: format!("{prefix}\u{7f}").into_bytes(),
             ..RangeRequest::default()
         };
-        let answer = self.bounded(client.range(request)).await?;
+        let answer = self.call(client.range(request)).await?;
         let keys = answer.kvs.into_iter().map(|it| it.key);
         Ok(keys
             .map(|it| String::from_utf8_lossy(&it).into_owned())
@@ -151,48 +151,48 @@ impl EtcdClient {
             peer_ur_ls: vec![peer_url.to_owned()],
             is_learner: true,
         };
-        self.bounded(client.member_add(request)).await
+        self.call(client.member_add(request)).await
     }
 
     pub async fn promote(&self, id: u64) -> Result<(), EtcdFailure> {
         let mut client = ClusterClient::new(self.channel.clone());
-        self.bounded(client.member_promote(MemberPromoteRequest { id }))
+        self.call(client.member_promote(MemberPromoteRequest { id }))
             .await
             .map(|_| ())
     }
 
     pub async fn remove(&self, id: u64) -> Result<(), EtcdFailure> {
         let mut client = ClusterClient::new(self.channel.clone());
-        self.bounded(client.member_remove(MemberRemoveRequest { id }))
+        self.call(client.member_remove(MemberRemoveRequest { id }))
             .await
             .map(|_| ())
     }
 
-    /// All that this member holds, as a file in pieces; the last 32 bytes are the SHA-256 of those before them. The time is for the
-    /// first answer; each piece is bounded by who reads it.
+    /// Streams a snapshot of this member's database. Its last 32 bytes are the SHA-256 of the rest. The timeout covers only the first
+    /// response, so the caller must set one for each chunk.
     pub async fn snapshot(&self) -> Result<Streaming<SnapshotResponse>, EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.bounded(client.snapshot(SnapshotRequest {})).await
+        self.call(client.snapshot(SnapshotRequest {})).await
     }
 
-    /// A failure in the middle of a stream.
+    /// Converts an error that occurred in the middle of a stream.
     pub fn broken(&self, status: &Status) -> EtcdFailure {
         EtcdFailure::from_status(status, &self.member)
     }
 
-    /// Only the leader itself can do this.
+    /// Transfers leadership. The call must be sent to the leader.
     pub async fn move_leader(&self, target: u64) -> Result<(), EtcdFailure> {
         let mut client = MaintenanceClient::new(self.channel.clone());
         let request = MoveLeaderRequest { target_id: target };
-        self.bounded(client.move_leader(request)).await.map(|_| ())
+        self.call(client.move_leader(request)).await.map(|_| ())
     }
 
-    async fn bounded<R>(
+    async fn call<R>(
         &self,
-        call: impl Future<Output = Result<Response<R>, Status>>,
+        future: impl Future<Output = Result<Response<R>, Status>>,
     ) -> Result<R, EtcdFailure> {
-        // Giving up drops the call, which resets its stream: etcd stops waiting as well.
-        match tokio::time::timeout(self.within, call).await {
+        // A timeout drops the call, which resets its stream, so etcd stops waiting too.
+        match tokio::time::timeout(self.within, future).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(EtcdFailure::from_status(&status, &self.member)),
             Err(_) => Err(EtcdFailure::NoAnswer {

@@ -1,4 +1,4 @@
-//! gRPC channel over our own TLS connection: tonic's own TLS knows neither our provider nor TLS 1.2's etcd.
+//! A gRPC channel to etcd over our own TLS connection. tonic's TLS supports neither our crypto provider nor an etcd with only TLS 1.2.
 
 use super::EtcdAccess;
 use http::Uri;
@@ -20,7 +20,7 @@ pub(super) fn channel(access: &EtcdAccess, within: Duration) -> Channel {
         .build()
         .unwrap_or_default();
     let access = access.clone();
-    // The scheme of the dialled URI only keeps tonic from asking for TLS of its own.
+    // The http scheme only stops tonic from adding its own TLS.
     Endpoint::from_static("http://etcd")
         .origin(origin)
         .connect_timeout(within)
@@ -39,32 +39,32 @@ async fn dial(access: &EtcdAccess) -> Result<TlsStream<TcpStream>, Error> {
     TlsConnector::from(access.tls()).connect(name, stream).await
 }
 
-/// Also at which of the member's places it listens. One that listens at neither is missed at the first.
+/// Returns the stream and the address that accepted it. If both addresses fail, the error is that of the first.
 async fn reach(access: &EtcdAccess) -> Result<(TcpStream, &str), Error> {
     let first = access.authority();
-    let missed = match connect(access, first).await {
+    let first_error = match connect(access, first).await {
         Ok(stream) => return Ok((stream, first)),
         Err(error) => error,
     };
-    let refused = missed.kind() == ErrorKind::ConnectionRefused;
+    let refused = first_error.kind() == ErrorKind::ConnectionRefused;
     let Some(other) = access.other().filter(|_| refused) else {
-        return Err(missed);
+        return Err(first_error);
     };
     match connect(access, other).await {
         Ok(stream) => Ok((stream, other)),
-        Err(_) => Err(missed),
+        Err(_) => Err(first_error),
     }
 }
 
 async fn connect(access: &EtcdAccess, authority: &str) -> Result<TcpStream, Error> {
     match access.source() {
         None => TcpStream::connect(authority).await,
-        Some(places) => connect_from(places, authority).await,
+        Some(sources) => connect_from(sources, authority).await,
     }
 }
 
-/// Between addresses of the loopback, which are no names.
-async fn connect_from(places: [SocketAddr; 2], authority: &str) -> Result<TcpStream, Error> {
+/// Connects from a fixed source address. `authority` must be a loopback IP address, not a host name.
+async fn connect_from(sources: [SocketAddr; 2], authority: &str) -> Result<TcpStream, Error> {
     let to: SocketAddr = authority
         .parse()
         .map_err(|error| Error::new(ErrorKind::InvalidInput, error))?;
@@ -72,14 +72,14 @@ async fn connect_from(places: [SocketAddr; 2], authority: &str) -> Result<TcpStr
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    let same_family = |place: &SocketAddr| place.is_ipv4() == to.is_ipv4();
-    if let Some(place) = places.into_iter().find(same_family) {
-        if place.port() != 0 {
-            // Free at once when closed, for the next call.
+    let same_family = |source: &SocketAddr| source.is_ipv4() == to.is_ipv4();
+    if let Some(source) = sources.into_iter().find(same_family) {
+        if source.port() != 0 {
+            // Release the port as soon as the socket closes, so that the next call can bind it.
             socket.set_reuseaddr(true)?;
             socket.set_zero_linger()?;
         }
-        socket.bind(place)?;
+        socket.bind(source)?;
     }
     socket.connect(to).await
 }
@@ -100,27 +100,27 @@ mod tests {
     use crate::etcd::EtcdClient;
     use crate::etcd::testing::TestCluster;
 
-    /// Both places are of one family, as the machine may have IPv6 switched off.
+    /// Both addresses are IPv4, because the machine may have IPv6 disabled.
     #[tokio::test]
-    async fn a_member_may_listen_at_its_other_place_only() {
+    async fn falls_back_to_the_second_address() {
         let cluster = TestCluster::start().await;
         let there = cluster.access(1);
         let answers = async |access: &EtcdAccess| {
             let client = EtcdClient::new(access, Duration::from_secs(10));
             client.status().await.is_ok()
         };
-        // No name of its certificate: what counts is where it was reached.
+        // This address is not in the certificate. The name is verified against the address that accepts the connection.
         let nobody = there.at("https://127.0.0.9:1").unwrap();
         assert!(!answers(&nobody).await);
-        let access = nobody.or_at(there.authority().to_owned());
+        let access = nobody.with_fallback(there.authority().to_owned());
         assert!(answers(&access).await);
-        let places: [SocketAddr; 2] = ["127.0.0.10:0", "[::1]:0"].map(|it| it.parse().unwrap());
-        let (stream, _) = reach(&access.from(places)).await.unwrap();
-        assert_eq!(stream.local_addr().unwrap().ip(), places[0].ip());
+        let sources: [SocketAddr; 2] = ["127.0.0.10:0", "[::1]:0"].map(|it| it.parse().unwrap());
+        let (stream, _) = reach(&access.from(sources)).await.unwrap();
+        assert_eq!(stream.local_addr().unwrap().ip(), sources[0].ip());
     }
 
     #[test]
-    fn hosts() {
+    fn strips_the_port_and_brackets() {
         for (authority, host) in [
             ("10.0.0.1:2379", "10.0.0.1"),
             ("[2001:db8::1]:2379", "2001:db8::1"),

@@ -1,21 +1,25 @@
-//! Every way a call to etcd can fail, and how it is told to a person.
+//! The ways in which a call to etcd can fail, and the error that the user sees for each.
 
 use super::EtcdRefusal;
 use quorate_proto::v1::Problem;
 use std::error::Error;
 use std::time::Duration;
 
+const CHECK_QUORUM: &str =
+    "check that a majority of the etcd members are running and can reach each other";
+const CLIENT_REJECTED: &str = "etcd rejects the agent's client certificate";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EtcdFailure {
-    /// etcd answered with a refusal.
+    /// etcd rejected the request.
     Refused {
         refusal: EtcdRefusal,
         text: String,
         member: String,
     },
-    /// The connection failed or broke: a call on its way may have had its effect.
+    /// The connection failed or broke. A request in flight may have taken effect.
     Unreachable { text: String, member: String },
-    /// No answer in time: the call may have had its effect.
+    /// The request timed out, and may have taken effect.
     NoAnswer { within: Duration, member: String },
 }
 
@@ -42,7 +46,7 @@ impl EtcdFailure {
         }
     }
 
-    /// Whether the same call may succeed in a moment, with nothing done by anybody.
+    /// Whether the failure is transient, so that a retry may succeed without intervention.
     pub fn passes(&self) -> bool {
         match self {
             EtcdFailure::Refused { refusal, .. } => refusal.passes(),
@@ -58,18 +62,18 @@ impl EtcdFailure {
                 member,
             } => refused(*refusal, text).at(member),
             EtcdFailure::Unreachable { text, member } => {
-                Problem::new("etcd-unreachable", format!("etcd does not answer: {text}"))
+                Problem::new("etcd-unreachable", format!("etcd is unreachable: {text}"))
                     .at(member)
                     .because(unreachable_cause(text))
-                    .next("look at etcd's log on that node")
+                    .next("check etcd's log on that node: quorate logs NODE etcd")
             }
             EtcdFailure::NoAnswer { within, member } => Problem::new(
                 "etcd-no-answer",
-                format!("etcd did not answer within {} ms", within.as_millis()),
+                format!("etcd did not respond within {} ms", within.as_millis()),
             )
             .at(member)
             .because("the cluster has no quorum, or the disk is slow")
-            .next("check that a majority of the members run and reach each other"),
+            .next(CHECK_QUORUM),
         }
     }
 }
@@ -85,41 +89,41 @@ fn refused(refusal: EtcdRefusal, text: &str) -> Problem {
             "bring every voter up, then try again",
         ),
         EtcdRefusal::TooManyLearners => (
-            "a learner of an earlier join is still there",
-            "let that join end, or remove the learner",
+            "a learner from an earlier join still exists",
+            "wait for that join to finish, or remove the learner",
         ),
         EtcdRefusal::LearnerNotReady => (
-            "the learner still receives the data",
-            "wait, or look at the learner's log",
+            "the learner has not caught up with the leader yet",
+            "wait, or check the learner's log",
         ),
         EtcdRefusal::LearnerCannotServe => (
-            "the member that was asked is a learner",
-            "ask a voter instead",
+            "the member that received the request is a learner",
+            "send the request to a voting member",
         ),
         EtcdRefusal::NoLeader | EtcdRefusal::OutcomeUnknown | EtcdRefusal::NotLeader => (
-            "the members elect a leader, or have no quorum",
-            "check that a majority of the members run and reach each other",
+            "a leader election is in progress, or the cluster has no quorum",
+            CHECK_QUORUM,
         ),
         EtcdRefusal::NoSpace => (
             "the database reached its quota",
             "compact, defragment and disarm the alarm",
         ),
         EtcdRefusal::Corrupt => (
-            "members hold different data",
+            "the members' data is inconsistent",
             "replace the member that the alarm names",
         ),
         EtcdRefusal::NotALearner
         | EtcdRefusal::PeerUrlExists
         | EtcdRefusal::MemberExists
         | EtcdRefusal::MemberNotFound
-        | EtcdRefusal::Other => ("", "look at the members as they are now"),
+        | EtcdRefusal::Other => ("", "check the current members with `etcdctl member list`"),
     };
-    Problem::new("etcd-refused", format!("etcd refused: {text}"))
+    Problem::new("etcd-refused", format!("etcd rejected the request: {text}"))
         .because(cause)
         .next(next)
 }
 
-/// tonic says "transport error" and keeps what happened in the chain below.
+/// The status message with its chain of causes, because tonic itself only says "transport error".
 fn with_causes(status: &tonic::Status) -> String {
     let mut parts = vec![status.message().to_owned()];
     let mut cause = status.source();
@@ -139,26 +143,20 @@ fn with_causes(status: &tonic::Status) -> String {
 
 fn unreachable_cause(text: &str) -> &'static str {
     for (part, cause) in [
-        ("Connection refused", "etcd does not run there"),
-        ("No route to host", "the host is down or cut off"),
+        ("Connection refused", "etcd is not running at that address"),
+        ("No route to host", "the host is down or unreachable"),
         (
             "UnknownIssuer",
-            "etcd shows a certificate of another cluster",
+            "etcd presents a certificate from another cluster",
         ),
         (
             "NotValidForName",
-            "etcd's certificate does not name this address",
+            "etcd's certificate is not valid for this address",
         ),
         ("Expired", "a certificate has expired, or a clock is wrong"),
-        (
-            "BadCertificate",
-            "etcd does not accept our client certificate",
-        ),
-        ("UnknownCA", "etcd does not accept our client certificate"),
-        (
-            "CertificateRequired",
-            "etcd does not accept our client certificate",
-        ),
+        ("BadCertificate", CLIENT_REJECTED),
+        ("UnknownCA", CLIENT_REJECTED),
+        ("CertificateRequired", CLIENT_REJECTED),
         ("connection timed out", "the host is down or drops packets"),
         ("deadline has elapsed", "the host is down or drops packets"),
     ] {
@@ -166,7 +164,7 @@ fn unreachable_cause(text: &str) -> &'static str {
             return cause;
         }
     }
-    "the member is down, restarts, or cannot be reached"
+    "the member is down, restarting or unreachable"
 }
 
 impl From<EtcdFailure> for Problem {
@@ -180,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn etcd_and_transport_are_told_apart() {
+    fn distinguishes_etcd_errors_from_transport_errors() {
         let refused = EtcdFailure::from_status(
             &tonic::Status::unavailable("etcdserver: unhealthy cluster"),
             "10.0.0.1:2379",
@@ -199,6 +197,9 @@ mod tests {
         assert!(down.passes());
         let problem = down.problem();
         assert_eq!(problem.code, "etcd-unreachable");
-        assert_eq!(problem.cause, "etcd does not run there", "{problem}");
+        assert_eq!(
+            problem.cause, "etcd is not running at that address",
+            "{problem}"
+        );
     }
 }

@@ -11,20 +11,20 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Mounting an image unpacks nothing: it is unpacked already.
+/// Mounting is quick, because the image is already unpacked.
 const MOUNT_LIMIT: Duration = Duration::from_secs(60);
-/// etcdutl is the tool since etcd 3.5. etcdctl could restore until 3.6.
+/// etcdutl restores snapshots since etcd 3.5. etcdctl could do so before 3.6.
 const PROGRAMS: [&str; 2] = ["etcdutl", "etcdctl"];
 const FOLDER: &str = "usr/local/bin";
 
-/// Each has its own directory, because both may run at once.
+/// Each purpose has its own directory, because both may run at once.
 #[derive(Clone, Copy)]
 pub enum Purpose {
     Recovery,
     AddingSnapshot,
 }
 
-/// The copy is on disk until this is dropped, because /run may not hold programs.
+/// The copy is deleted on drop. It is kept on disk, because /run may be mounted noexec.
 pub struct EtcdTool {
     pub restorer: Restorer,
     folder: PathBuf,
@@ -43,10 +43,10 @@ impl EtcdTool {
                 let _ = files::remove_tree(&folder);
                 let installed = Restorer::find(&["etcdutl".into()]).await;
                 installed.map_err(|_| {
-                    Problem::new("tool-missing", "this node has no tool that restores a snapshot")
+                    Problem::new("tool-missing", "this node has no tool that can restore an etcd snapshot")
                         .at(image)
                         .because(problem.what)
-                        .next("install etcdutl of etcd's version as /usr/local/bin/etcdutl on this node, then run the command again")
+                        .next("install the etcdutl that matches etcd's version as /usr/local/bin/etcdutl on this node, then run the command again")
                 })?
             }
         };
@@ -144,7 +144,7 @@ mod tests {
     use crate::host::fault_injection;
     use crate::host::tool::Output;
 
-    /// The program that is chosen when the image holds `image` and only `able` can restore.
+    /// The program that is chosen when the image contains the files in `image` and only those in `able` can restore.
     async fn chosen(image: &'static [&str], able: &'static [&str]) -> Result<String, Problem> {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());

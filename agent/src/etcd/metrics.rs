@@ -7,18 +7,18 @@ use quorate_proto::v1::Problem;
 use std::time::Duration;
 
 pub const METRICS_PORT: u16 = 2381;
-const WITHIN: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gauges {
     pub has_leader: bool,
-    /// How often a new leader was seen.
+    /// The number of leader changes seen.
     pub leaders: u64,
-    /// Writes that are under way.
+    /// The number of pending proposals.
     pub pending: u64,
 }
 
-/// Requests since etcd began. Not streams, locks and elections, which wait for as long as their clients like.
+/// Request counts since etcd started. Streams, locks and elections are excluded, because clients can keep them open indefinitely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Requests {
     pub begun: u64,
@@ -26,33 +26,35 @@ pub struct Requests {
 }
 
 pub async fn requests() -> Result<Requests, Problem> {
-    parse_requests(&page(WITHIN).await?).ok_or_else(|| silent_on("requests"))
+    parse_requests(&page(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("request"))
 }
 
 pub async fn read() -> Result<Gauges, Problem> {
-    parse(&page(WITHIN).await?).ok_or_else(|| silent_on("leader"))
+    parse(&page(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("leader"))
 }
 
-fn silent_on(subject: &str) -> Problem {
-    let what = format!("etcd's metrics say nothing of its {subject}");
+fn missing(subject: &str) -> Problem {
+    let what = format!("etcd does not report its {subject} metrics");
     Problem::new("etcd-metrics", what)
         .at(format!("port {METRICS_PORT}, /metrics"))
-        .because("another program listens there, or a version that this agent does not know")
+        .because(
+            "another program listens on that port, or the agent does not support this etcd version",
+        )
 }
 
-/// All of its numbers, as it writes them.
+/// The raw text of `/metrics`.
 pub async fn page(within: Duration) -> Result<String, Problem> {
     let [first, other] = LOOPBACKS;
     let answer = match plain_get(first, METRICS_PORT, "/metrics", within).await {
         Ok(answer) => answer,
-        Err(missed) => plain_get(other, METRICS_PORT, "/metrics", within)
+        Err(first_error) => plain_get(other, METRICS_PORT, "/metrics", within)
             .await
-            .map_err(|_| missed)?,
+            .map_err(|_| first_error)?,
     };
     Ok(String::from_utf8_lossy(&answer.body).into_owned())
 }
 
-/// Whether the member follows a leader. It does so before it answers clients, which it keeps waiting until it has all of the data.
+/// Whether the member has a leader. A new member has one before it serves clients, which wait until it has caught up.
 pub async fn follows() -> bool {
     read().await.is_ok_and(|it| it.has_leader)
 }
@@ -90,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_those_that_end_by_themselves() {
+    fn counts_only_unary_etcd_requests() {
         let text = r#"# TYPE grpc_server_handled_total counter
 grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1.000001e+06
 grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 2
@@ -108,7 +110,7 @@ grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",
     }
 
     #[test]
-    fn as_etcd_writes_them() {
+    fn parses_the_gauges() {
         let text = "# HELP etcd_server_has_leader Whether or not a leader exists.\n\
             # TYPE etcd_server_has_leader gauge\netcd_server_has_leader 1\n\
             etcd_server_leader_changes_seen_total 3\netcd_server_proposals_pending 12\n";

@@ -4,16 +4,16 @@ use super::EtcdClient;
 use crate::context::malformed;
 use quorate_proto::v1::Problem;
 
-/// It names a folder.
+/// Validates a recovery ID, which is used as a directory name.
 pub fn checked(recovery: &str) -> Result<&str, Problem> {
     let plain = recovery.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if plain && !recovery.is_empty() {
         return Ok(recovery);
     }
-    Err(malformed("the order carries no recovery's id"))
+    Err(malformed("the order has no valid recovery ID"))
 }
 
-/// Some versions of etcd leave learners in the list when they make a cluster of one: of a join that went down with the quorum.
+/// Verifies that this is the only member. It first removes learners, which some etcd versions keep when they force a new cluster.
 pub async fn alone(client: &EtcdClient, own_url: &str) -> Result<(), Problem> {
     let list = || client.member_list(true);
     let is_other = |urls: &[String]| !urls.iter().any(|url| url == own_url);
@@ -32,5 +32,5 @@ pub async fn alone(client: &EtcdClient, own_url: &str) -> Result<(), Problem> {
     )
     .at(own_url)
     .because("another member has joined, or the old quorum is back")
-    .next("quorate status; etcdctl member list on this node"))
+    .next("run `quorate status`, and `etcdctl member list` on this node"))
 }

@@ -1,4 +1,4 @@
-//! What etcd says no to. Told apart by text: between its versions the gRPC codes differ, the texts do not.
+//! Classifies etcd's errors by their text, which is stable across versions while the gRPC codes are not.
 
 /// Why etcd refused a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -12,21 +12,21 @@ pub enum EtcdRefusal {
     LearnerNotReady,
     /// The member to promote is a voter.
     NotALearner,
-    /// The serving member is a learner and answers next to nothing.
+    /// The serving member is a learner, and rejects almost all requests.
     LearnerCannotServe,
     PeerUrlExists,
     MemberExists,
     MemberNotFound,
     NotLeader,
     NoLeader,
-    /// The call may have had its effect or not.
+    /// The request may or may not have taken effect.
     OutcomeUnknown,
     NoSpace,
     Corrupt,
     Other,
 }
 
-/// A longer text stands before one that it contains.
+/// The first match wins, so a text must come before any shorter text that it contains.
 const TEXTS: [(&str, EtcdRefusal); 19] = [
     (
         "re-configuration failed due to not enough started members",
@@ -62,7 +62,7 @@ const TEXTS: [(&str, EtcdRefusal); 19] = [
 ];
 
 impl EtcdRefusal {
-    /// `None`: not etcd's own words, but the transport's.
+    /// Returns `None` if the error comes from the transport and not from etcd.
     pub fn classify(text: &str) -> Option<Self> {
         if !text.contains("etcdserver: ") && !text.contains("membership: ") {
             return None;
@@ -73,7 +73,7 @@ impl EtcdRefusal {
             .map_or(Some(EtcdRefusal::Other), |(_, refusal)| Some(*refusal))
     }
 
-    /// Whether the same call may succeed in a moment, with nothing done by anybody.
+    /// Whether the refusal is transient, so that a retry may succeed without intervention.
     pub fn passes(self) -> bool {
         match self {
             EtcdRefusal::NoLeader | EtcdRefusal::OutcomeUnknown | EtcdRefusal::NotLeader => true,
@@ -99,7 +99,7 @@ mod tests {
 
     /// The texts of etcd's api/v3rpc/rpctypes/error.go.
     #[test]
-    fn every_text_that_matters() {
+    fn classifies_etcds_error_messages() {
         use EtcdRefusal as R;
         for (text, expected) in [
             (

@@ -11,54 +11,59 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A database of 8 GiB, read and written at 20 MiB/s.
+/// Enough for an 8 GiB database that is read and written at 20 MiB/s.
 const RESTORE_LIMIT: Duration = Duration::from_secs(840);
-const ASK_LIMIT: Duration = Duration::from_secs(10);
-/// What etcd's documentation recommends: more writes than anybody makes after a snapshot.
+const HELP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The revision bump that etcd's documentation recommends. It exceeds the number of writes made after any snapshot.
 const BUMP: &str = "1000000000";
 
-/// Of the package etcd-client: since etcd 3.5 the first, before that the second.
+/// The restore tools in the etcd-client package: etcdutl since etcd 3.5, and etcdctl before that.
 pub fn programs() -> Vec<PathBuf> {
     ["etcdutl", "etcdctl"].map(PathBuf::from).to_vec()
 }
 
-/// The member that the data is for.
+/// The member that the data is restored for.
 pub struct Member<'a> {
     pub name: &'a str,
     pub peer_url: &'a str,
-    /// Of no cluster that there was.
+    /// The cluster token. It must differ from that of every earlier cluster.
     pub token: &'a str,
 }
 
-/// etcd's tool as it is installed here: newer versions restore with another than older ones.
+/// An installed program that can restore snapshots. Which one that is depends on the etcd version.
 pub struct Restorer {
     program: PathBuf,
-    /// Whether it can raise the revision, so that watchers which saw later writes notice that these are gone.
+    /// Whether it can bump the revision, so that watchers that saw later writes notice that those are gone.
     pub bumps: bool,
 }
 
 impl Restorer {
-    /// The first of these programs that can.
+    /// The first of these programs that can restore a snapshot.
     pub async fn find(programs: &[PathBuf]) -> Result<Self, Problem> {
         for program in programs {
-            let asked = tool(program).arg("--help").timeout(ASK_LIMIT).run().await;
+            let asked = tool(program)
+                .arg("--help")
+                .timeout(HELP_TIMEOUT)
+                .run()
+                .await;
             if let Ok(output) = asked
-                && let Some(bumps) = judge_help(&output)
+                && let Some(bumps) = parse_help(&output)
             {
                 let program = program.clone();
                 return Ok(Restorer { program, bumps });
             }
         }
         let names: Vec<_> = programs.iter().map(|it| it.display().to_string()).collect();
-        Err(
-            Problem::new("tool-missing", "no tool is here that restores a snapshot")
-                .at(names.join(", "))
-                .because("the package etcd-client is not installed, or is another one's")
-                .next("install etcd-client"),
+        Err(Problem::new(
+            "tool-missing",
+            "this node has no tool that can restore an etcd snapshot",
         )
+        .at(names.join(", "))
+        .because("the etcd-client package is not installed, or its tools cannot restore snapshots")
+        .next("install etcd-client"))
     }
 
-    /// Of the key space that a snapshot holds.
+    /// The revision of a snapshot's key space.
     pub async fn revision(&self, file: &Path) -> Result<u64, Problem> {
         let place = file.display().to_string();
         let output = Tool::new(self.program.display().to_string())
@@ -69,15 +74,11 @@ impl Restorer {
             .await?;
         let status: serde_json::Value = serde_json::from_str(&output.stdout).unwrap_or_default();
         status["revision"].as_u64().ok_or_else(|| {
-            Problem::new(
-                "snapshot-unreadable",
-                "the snapshot does not tell its revision",
-            )
-            .at(place)
+            Problem::new("snapshot-unreadable", "cannot read the snapshot's revision").at(place)
         })
     }
 
-    /// Into `folder`, which must not be there. etcd's own digest is checked on the way.
+    /// Restores into `folder`, which must not exist. The tool verifies the snapshot's checksum.
     pub async fn restore(
         &self,
         file: &Path,
@@ -100,11 +101,15 @@ impl Restorer {
         }
         Err(Problem::new(
             "snapshot-not-restored",
-            format!("{} ended with {}", self.program.display(), output.code),
+            format!(
+                "{} exited with code {}",
+                self.program.display(),
+                output.code
+            ),
         )
         .at(file.display().to_string())
         .because(output.tail(3).join("; "))
-        .next("another copy: quorate snapshot list"))
+        .next("choose another snapshot from `quorate snapshot list`"))
     }
 }
 
@@ -113,14 +118,14 @@ fn tool(program: &Path) -> Tool<'static> {
     tool.args(["snapshot", "restore"])
 }
 
-/// None: it cannot restore. Newer etcdctl keeps the word, and says that etcdutl has the work.
-fn judge_help(output: &Output) -> Option<bool> {
+/// Whether the tool can bump the revision, or `None` if it cannot restore. Newer etcdctl has the subcommand but only refers to etcdutl.
+fn parse_help(output: &Output) -> Option<bool> {
     let text = format!("{}{}", output.stdout, output.stderr);
     let restores = output.success() && text.contains("--data-dir");
     restores.then(|| text.contains("--bump-revision") && text.contains("--mark-compacted"))
 }
 
-/// The snapshot of that id on the cluster's shelf, its content as it was when it was put there.
+/// Looks up a snapshot in the cluster's snapshot store, and verifies its checksum.
 pub fn of_shelf(paths: &Paths, cluster: &str, id: &str) -> Result<SnapshotInfo, Problem> {
     if !is_order_id(id) || !is_cluster_id(cluster) {
         return Err(crate::state::snapshot_store::unknown(id));
@@ -134,11 +139,11 @@ pub fn of_shelf(paths: &Paths, cluster: &str, id: &str) -> Result<SnapshotInfo, 
     }
     Err(Problem::new(
         "snapshot-damaged",
-        "the snapshot's file is not what was saved",
+        "the snapshot file does not match its checksum",
     )
     .at(info.place)
-    .because("somebody has written to it, or the disk is faulty")
-    .next("another copy: quorate snapshot list"))
+    .because("the file was modified, or the disk is faulty")
+    .next("choose another snapshot from `quorate snapshot list`"))
 }
 
 pub fn digest(path: &Path) -> Result<String, Problem> {
@@ -149,21 +154,20 @@ pub fn digest(path: &Path) -> Result<String, Problem> {
     File::open(path).and_then(files::sha256).map_err(fail)
 }
 
-/// A member's folder in the data folder is all that etcd has.
+/// The subdirectory of the data directory that holds all of etcd's data.
 const MEMBER: &str = "member";
-/// Says that there was no data to keep.
-const NONE: &str = "none";
+/// A marker file that records that there was no data to keep.
+const NO_DATA_MARKER: &str = "none";
 
-/// Puts a restored member in the place of the one whose data is there, which is kept aside, on the same disk. Killed after each step
-/// and called again it goes on, and what has been put in place once is never put there again: `restored` is asked for only if nothing
-/// has taken the place yet.
+/// Replaces the member's data with restored data, and keeps the old data in `aside`, on the same disk. It resumes if it is interrupted
+/// after any step. The data is replaced only once: `restored` is called only if that has not happened yet.
 pub async fn swap(
     data: &Path,
     aside: &Path,
     restored: impl AsyncFnOnce(&Path) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let member = data.join(MEMBER);
-    let kept = aside.join(MEMBER).exists() || aside.join(NONE).exists();
+    let kept = aside.join(MEMBER).exists() || aside.join(NO_DATA_MARKER).exists();
     if kept && member.exists() {
         return Ok(());
     }
@@ -174,7 +178,7 @@ pub async fn swap(
         files::make_folder(aside, 0o700)?;
         match member.exists() {
             true => files::rename(&member, &aside.join(MEMBER))?,
-            false => files::write_atomic(&aside.join(NONE), b"", 0o600)?,
+            false => files::write_atomic(&aside.join(NO_DATA_MARKER), b"", 0o600)?,
         }
     }
     files::make_folder(data, 0o700)?;
@@ -182,15 +186,15 @@ pub async fn swap(
     files::remove_tree(&part)
 }
 
-/// A copy of the data, before etcd may do with it what cannot be taken back. Made once.
+/// Copies the data once, before etcd changes it irreversibly.
 pub fn keep_copy(data: &Path, aside: &Path) -> Result<(), Problem> {
     let member = data.join(MEMBER);
     if !member.exists() {
         return Err(
-            Problem::new("etcd-data-missing", "this member holds no data of etcd")
+            Problem::new("etcd-data-missing", "this member has no etcd data")
                 .at(data.display().to_string())
-                .because("it was removed, or another disk is mounted there")
-                .next("recover from another member: quorate recover --from-member NODE"),
+                .because("the data was deleted, or a different disk is mounted there")
+                .next("recover from another member: quorate recover --cluster NAME --from-member NODE"),
         );
     }
     if aside.exists() {
@@ -209,7 +213,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn which_tools_restore() {
+    fn detects_restore_support_from_the_help_text() {
         let output = |code, stdout: &str| Output::fake(code, stdout);
         let old = "restore <filename> --data-dir --name";
         let new = "restore <filename> --data-dir --bump-revision --mark-compacted";
@@ -219,13 +223,13 @@ mod tests {
             (output(1, new), None),
             (output(0, "No help topic for 'snapshot restore'"), None),
         ] {
-            assert_eq!(judge_help(&output), expected, "{output:?}");
+            assert_eq!(parse_help(&output), expected, "{output:?}");
         }
     }
 
-    /// Killed after each of its effects, and with data of before or without it.
+    /// Simulates an interruption after each step, with and without existing data.
     #[tokio::test]
-    async fn the_place_is_taken_once() {
+    async fn the_data_is_replaced_only_once() {
         for had_data in [true, false] {
             for effects in 0..=4 {
                 let root = tempfile::tempdir().unwrap();
@@ -233,7 +237,7 @@ mod tests {
                 if had_data {
                     fs::create_dir_all(data.join("member/old")).unwrap();
                 }
-                // What the first run got done.
+                // The steps that the interrupted run completed.
                 let part = files::with_suffix(&aside, "-part");
                 if effects >= 1 {
                     fs::create_dir_all(part.join("member/half")).unwrap();
@@ -249,7 +253,7 @@ mod tests {
                 }
                 if effects >= 4 {
                     fs::create_dir_all(data.join("member/new")).unwrap();
-                    // It has run meanwhile.
+                    // etcd has run on the restored data since.
                     fs::create_dir_all(data.join("member/later")).unwrap();
                 }
                 for _ in 0..2 {
@@ -269,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_made_once_and_only_of_data() {
+    fn the_backup_is_made_once_and_requires_data() {
         let root = tempfile::tempdir().unwrap();
         let (data, aside) = (root.path().join("data"), root.path().join("data/before"));
         assert_eq!(
@@ -278,7 +282,7 @@ mod tests {
         );
         fs::create_dir_all(data.join("member/snap")).unwrap();
         fs::write(data.join("member/snap/db"), "first").unwrap();
-        // Half of it, of a run that was killed.
+        // A partial copy left by an interrupted run.
         fs::create_dir_all(files::with_suffix(&aside, "-part").join("member")).unwrap();
         for content in ["first", "second"] {
             fs::write(data.join("member/snap/db"), content).unwrap();
@@ -290,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_restored_leaves_the_data_in_place() {
+    async fn a_failed_restore_leaves_the_data_in_place() {
         let root = tempfile::tempdir().unwrap();
         let (data, aside) = (root.path().join("data"), root.path().join("before"));
         fs::create_dir_all(data.join("member/old")).unwrap();

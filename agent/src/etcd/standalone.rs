@@ -11,7 +11,7 @@ pub mod unit;
 use crate::paths::Paths;
 use std::path::PathBuf;
 
-/// Options and identity of the local member; etcd does not start without it.
+/// The file with the local member's options and identity. etcd does not start without it.
 pub fn environment_file(paths: &Paths) -> PathBuf {
     paths.at("/etc/quorate/etcd/etcd.env")
 }

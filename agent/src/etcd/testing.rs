@@ -1,4 +1,4 @@
-//! Real etcd processes on loopback for tests: a certificate authority, and members that differ by their 127.x.y.z address.
+//! Runs real etcd processes for tests. The members share a CA, and each has its own 127.x.y.z address.
 
 use super::EtcdAccess;
 use quorate_pki::{Authority, Leaf, Name, Usage};
@@ -14,7 +14,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Far above what a start takes on a busy machine.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
-/// Clusters of one test run do not share addresses; neither do test runs side by side, by their process id.
+/// Gives each cluster of a test run its own addresses. Parallel runs are separated by their process IDs.
 static NEXT: AtomicU8 = AtomicU8::new(1);
 
 pub struct TestCluster {
@@ -36,14 +36,14 @@ pub fn require_etcd() {
     );
 }
 
-/// Second and third byte of loopback addresses that nobody else uses.
+/// The second and third bytes of a loopback network that no other test uses.
 pub fn unique_network() -> (u8, u8) {
     let process = (std::process::id() % 200) as u8;
     (20 + process, NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 impl TestCluster {
-    /// A cluster of one.
+    /// Starts a single-member cluster.
     pub async fn start() -> Self {
         require_etcd();
         let mut cluster = TestCluster {
@@ -66,7 +66,7 @@ impl TestCluster {
         }
     }
 
-    /// Starts the process of a member with these members; more than one: it joins them.
+    /// Starts a member's process. If `initial` lists more than one member, it joins their cluster.
     pub fn launch(&mut self, number: u8, initial: &[MemberAddress]) {
         let MemberAddress { name, peer_url } = self.address(number);
         let address = host(&peer_url);
@@ -155,7 +155,7 @@ impl TestCluster {
         }
     }
 
-    /// Access as the agent on that member's node has it.
+    /// Access to a member, with a client certificate like the agent's.
     pub fn access(&self, number: u8) -> EtcdAccess {
         let leaf = Leaf {
             common_name: "quorate-agent".into(),
@@ -176,12 +176,12 @@ impl TestCluster {
         .unwrap()
     }
 
-    /// Who signs for the cluster.
+    /// The cluster's CA.
     pub fn authority(&self) -> Authority {
         Authority::load(self.authority.cert_pem(), self.authority.key_pem()).unwrap()
     }
 
-    /// Where a member has its `both.crt` and `both.key`.
+    /// The directory with a member's `both.crt` and `both.key`.
     pub fn home(&self, number: u8) -> PathBuf {
         self.folder.path().join(format!("n{number}"))
     }

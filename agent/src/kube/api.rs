@@ -1,4 +1,4 @@
-//! The API server of this host, called as the administrator that kubeadm made (`admin.conf`).
+//! A client for this node's API server that authenticates with kubeadm's `admin.conf`.
 
 use super::kubeconfig::{self, Kubeconfig};
 use crate::net::http::{Answer, CLOSED, Call, Connection, Content, TOO_LARGE, Target};
@@ -8,32 +8,32 @@ use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::time::Duration;
 
-/// A healthy API server of this very host answers within milliseconds; under the load of a start, within seconds.
+/// A healthy local API server responds within milliseconds, or within seconds while it starts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Objects in one page of a list, as kubectl asks for.
+/// Objects per page of a list, the same as in kubectl.
 const PAGE: usize = 500;
-/// Pages of one list: more than the 150,000 pods that a cluster supports.
+/// The page limit for one list. It allows more than the 150,000 pods that a cluster supports.
 const MAX_PAGES: usize = 400;
 const FROM_CACHE: &str = "resourceVersion=0";
 
-/// Keeps its connection from call to call, and makes a new one when it was lost.
+/// Reuses its connection between calls, and reconnects when the connection is lost.
 pub struct Api {
     target: Target,
     connection: Option<Connection>,
 }
 
-/// Where this host's API server listens: the components beside it are always pointed at it, whatever the endpoint is.
+/// The address of this node's API server. The controller manager always connects to it, regardless of the cluster endpoint.
 pub fn local_endpoint(paths: &Paths) -> Result<(String, u16), Problem> {
     let file = paths.kubernetes().join("controller-manager.conf");
     kubeconfig::server_of(&file)?.ok_or_else(|| {
-        Problem::new("no-api-server", "this node has no API server of its own")
+        Problem::new("no-api-server", "this node does not run kube-apiserver")
             .at(file.display().to_string())
-            .because("it is not a control plane, or it is not prepared yet")
+            .because("the node is not a control plane, or has not been prepared yet")
     })
 }
 
-/// With the administrator's certificate from `admin.conf`.
+/// The local API server, with the client certificate from `admin.conf`.
 pub fn target(paths: &Paths) -> Result<Target, Problem> {
     let admin = Kubeconfig::read(&paths.kubernetes().join("admin.conf"))?;
     let (host, port) = local_endpoint(paths)?;
@@ -41,7 +41,7 @@ pub fn target(paths: &Paths) -> Result<Target, Problem> {
     Ok(Target { host, port, tls })
 }
 
-/// From the API server's memory, where nothing has to be newer: each read from etcd waits for a quorum.
+/// Makes a request read from the API server's cache, which may be stale. A read from etcd would wait for a quorum.
 pub fn cached(path: &str) -> String {
     with_parameter(path, FROM_CACHE)
 }
@@ -51,7 +51,7 @@ fn with_parameter(path: &str, parameter: &str) -> String {
     format!("{path}{join}{parameter}")
 }
 
-/// Percent-encoded, for a segment of a path or the value of a parameter.
+/// Percent-encodes a path segment or a query parameter value.
 pub fn escaped(text: &str) -> String {
     let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
         true => char::from(byte).to_string(),
@@ -83,7 +83,7 @@ impl Api {
         })
     }
 
-    /// The same API through an endpoint of the cluster.
+    /// Connects through a cluster endpoint instead of the local address.
     pub fn through(paths: &Paths, host: &str, port: u16) -> Result<Self, Problem> {
         let target = Target {
             host: host.to_owned(),
@@ -118,7 +118,7 @@ impl Api {
         Ok(answer)
     }
 
-    /// The object, or nothing if there is none. A list is read in pages and returned whole.
+    /// Returns `None` if the object does not exist. A list is read in pages and returned whole.
     pub async fn get(&mut self, path: &str) -> Result<Option<Value>, Problem> {
         if !is_list(path) {
             return self.get_one(path).await;
@@ -145,7 +145,7 @@ impl Api {
             let Some(found) = page.get_mut("items").and_then(Value::as_array_mut) else {
                 return Ok(Some(page));
             };
-            // They are about half of each object, and are never read.
+            // Managed fields are about half of each object, and are never read.
             for item in &mut *found {
                 if let Some(metadata) = item.get_mut("metadata").and_then(Value::as_object_mut) {
                     metadata.remove("managedFields");
@@ -188,13 +188,13 @@ impl Api {
         object_unless(&[404], path, answer)
     }
 
-    /// Ok(None): there is one of that name already.
+    /// Returns `None` if an object with that name already exists.
     pub async fn create(&mut self, path: &str, body: &Value) -> Result<Option<Value>, Problem> {
         let answer = self.send(Method::POST, path, Content::Json, body).await?;
         object_unless(&[409], path, answer)
     }
 
-    /// Ok(None): it was changed meanwhile; read it anew.
+    /// Returns `None` on a conflict. The caller must then read the object again.
     pub async fn merge(&mut self, path: &str, patch: &Value) -> Result<Option<Value>, Problem> {
         let answer = self
             .send(Method::PATCH, path, Content::MergePatch, patch)
@@ -202,7 +202,7 @@ impl Api {
         object_unless(&[409], path, answer)
     }
 
-    /// Returns whether it was there.
+    /// Returns whether the object existed.
     pub async fn delete(&mut self, path: &str) -> Result<bool, Problem> {
         let call = Call {
             method: Method::DELETE,
@@ -212,7 +212,7 @@ impl Api {
         Ok(object_unless(&[404], path, answer)?.is_some())
     }
 
-    /// With options in the body; Ok(false): it was not there, or the options were for another object of this name.
+    /// Deletes with `DeleteOptions`. Returns false if the object does not exist or a precondition fails.
     pub async fn delete_as(&mut self, path: &str, options: &Value) -> Result<bool, Problem> {
         let answer = self
             .send(Method::DELETE, path, Content::Json, options)
@@ -236,7 +236,7 @@ impl Api {
     }
 }
 
-/// The object in the answer, or `None` for one of the `expected` error statuses.
+/// The object in the response, or `None` for one of the `expected` error statuses.
 fn object_unless(expected: &[u16], path: &str, answer: Answer) -> Result<Option<Value>, Problem> {
     if expected.contains(&answer.status) {
         return Ok(None);
@@ -245,11 +245,11 @@ fn object_unless(expected: &[u16], path: &str, answer: Answer) -> Result<Option<
     if answer.success() {
         return Ok(Some(value));
     }
-    // A Status object; its message names objects, never their content.
+    // The body is a Status object. Its message names objects but never quotes their content.
     let message = value["message"].as_str().unwrap_or("no reason given");
     Err(Problem::new(
         "api-refused",
-        format!("the API server answered {}: {message}", answer.status),
+        format!("kube-apiserver returned HTTP {}: {message}", answer.status),
     )
     .at(path))
 }
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_why_it_was_refused() {
+    fn an_error_includes_the_status_and_its_message() {
         let problem = object_unless(
             &[],
             "/api",
@@ -275,10 +275,13 @@ mod tests {
         .unwrap_err();
         assert_eq!(
             problem.what,
-            "the API server answered 403: nodes is forbidden"
+            "kube-apiserver returned HTTP 403: nodes is forbidden"
         );
         let problem = object_unless(&[], "/api", answer(502, "<html>")).unwrap_err();
-        assert_eq!(problem.what, "the API server answered 502: no reason given");
+        assert_eq!(
+            problem.what,
+            "kube-apiserver returned HTTP 502: no reason given"
+        );
         assert_eq!(
             object_unless(&[], "/api", answer(200, r#"{"a":1}"#)),
             Ok(Some(serde_json::json!({"a": 1})))

@@ -4,7 +4,7 @@ use crate::net::http::authority;
 use quorate_proto::v1::CarrierKind;
 use std::net::IpAddr;
 
-/// The kubeconfigs of a node below /etc/kubernetes that kubeadm knows.
+/// The kubeconfigs that kubeadm writes in /etc/kubernetes.
 pub const KUBECONFIGS: [&str; 6] = [
     "admin.conf",
     "super-admin.conf",
@@ -13,16 +13,16 @@ pub const KUBECONFIGS: [&str; 6] = [
     "scheduler.conf",
     "bootstrap-kubelet.conf",
 ];
-/// The administrator's own copy.
+/// Root's kubeconfig.
 pub const USERS: &str = "/root/.kube/config";
 
 /// Host and port.
 pub type Place = (String, u16);
 
-/// `own`: where this node's API server listens, if it has one.
+/// Classifies a kubeconfig's endpoint reference. `own` is the address of this node's API server, if it has one.
 pub fn kind(file: &str, server: &Place, own: Option<&Place>) -> CarrierKind {
     match file {
-        // kubeadm gives these the endpoint. The first control plane's own address in them was the endpoint, and has to move with it.
+        // These always use the endpoint. If they hold the node's own address, that address was the endpoint and must change with it.
         "admin.conf" | "super-admin.conf" | "bootstrap-kubelet.conf" => CarrierKind::Follows,
         "kubelet.conf" | "controller-manager.conf" | "scheduler.conf" => {
             if own.is_some_and(|own| is_own(server, own)) {
@@ -43,7 +43,7 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// Addresses compare as such: IPv6 has many spellings.
+/// Compares IP addresses by value, because an IPv6 address has many spellings.
 pub fn same_host(one: &str, other: &str) -> bool {
     match (one.parse::<IpAddr>(), other.parse::<IpAddr>()) {
         (Ok(one), Ok(other)) => one == other,
@@ -52,21 +52,21 @@ pub fn same_host(one: &str, other: &str) -> bool {
     }
 }
 
-/// Whether a text, such as a static pod's manifest, names the place: its host as a whole word, followed by its port or by none.
+/// Whether a text, such as a manifest, contains the host as a whole word, followed by the same port or by no port.
 pub fn names(text: &str, place: &Place) -> bool {
     let host = place.0.as_str();
     if host.is_empty() {
         return false;
     }
-    let six = host.contains(':');
-    let is_part = |character: char| is_of_host(character) || (six && character == ':');
+    let is_ipv6 = host.contains(':');
+    let is_part = |character: char| is_host_character(character) || (is_ipv6 && character == ':');
     let mut from = 0;
     while let Some(at) = text[from..].find(host).map(|at| at + from) {
         let end = at + host.len();
-        let (before, behind) = (text[..at].chars().next_back(), &text[end..]);
-        // A port follows an IPv6 address only behind its bracket: without one it is a longer address.
-        let goes_on = six && behind.starts_with(':');
-        if !before.is_some_and(is_part) && !goes_on && fits_behind(behind, place.1) {
+        let (before, after) = (text[..at].chars().next_back(), &text[end..]);
+        // An IPv6 address needs brackets before a port. Without them, a colon continues the address.
+        let continues = is_ipv6 && after.starts_with(':');
+        if !before.is_some_and(is_part) && !continues && ends_endpoint(after, place.1) {
             return true;
         }
         from = end;
@@ -74,12 +74,12 @@ pub fn names(text: &str, place: &Place) -> bool {
     false
 }
 
-fn is_of_host(character: char) -> bool {
+fn is_host_character(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '.' | '-' | '_')
 }
 
-/// A dot at the end of a sentence is none of a host's.
-fn fits_behind(rest: &str, port: u16) -> bool {
+/// Whether the text after a match ends the host and has no other port. A dot that ends a sentence is not part of the host.
+fn ends_endpoint(rest: &str, port: u16) -> bool {
     let rest = rest.strip_prefix(']').unwrap_or(rest);
     let mut characters = rest.chars();
     match characters.next() {
@@ -87,12 +87,12 @@ fn fits_behind(rest: &str, port: u16) -> bool {
             let digits: String = characters.take_while(char::is_ascii_digit).collect();
             digits.is_empty() || digits.parse() == Ok(port)
         }
-        // A netmask makes it a network, which names no server.
+        // With a prefix length, the address is a network and not a server.
         Some('/') => !characters.next().is_some_and(|it| it.is_ascii_digit()),
         Some('.') => !characters
             .next()
             .is_some_and(|it| it.is_ascii_alphanumeric()),
-        Some(other) => !is_of_host(other),
+        Some(other) => !is_host_character(other),
         None => true,
     }
 }
@@ -107,7 +107,7 @@ mod tests {
     use CarrierKind::{Follows, Local, Outside};
 
     #[test]
-    fn what_follows_and_what_is_local() {
+    fn classifies_kubeconfigs_by_name_and_server() {
         let place = |host: &str, port| (host.to_owned(), port);
         let own = place("10.0.0.11", 6443);
         for (file, server, member, expected) in [
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_a_place_by_whole_words() {
+    fn matches_an_endpoint_only_as_a_whole_word() {
         let place = ("10.0.0.1".to_owned(), 6443);
         for (text, found) in [
             ("--endpoint=https://10.0.0.1:6443", true),
@@ -159,7 +159,7 @@ mod tests {
         assert!(names("https://api.example:6443/x", &host));
         assert!(!names("https://my-api.example:6443", &host));
         assert!(!names("https://api.example.org:6443", &host));
-        let six = ("fd00::1".to_owned(), 6443);
+        let is_ipv6 = ("fd00::1".to_owned(), 6443);
         for (text, found) in [
             ("https://[fd00::1]:6443", true),
             ("https://[fd00::1]:2379", false),
@@ -171,7 +171,7 @@ mod tests {
             ("2001:fd00::1", false),
             ("fd00::12", false),
         ] {
-            assert_eq!(names(text, &six), found, "{text}");
+            assert_eq!(names(text, &is_ipv6), found, "{text}");
         }
     }
 }

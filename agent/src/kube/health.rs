@@ -1,7 +1,7 @@
 //! The health of the pods that a cluster needs: DNS, kube-proxy, the controllers and the add-ons.
 //!
 //! - [`pod`]: the state of one pod (pure); [`workload`]: Deployments, DaemonSets and StatefulSets with their pods;
-//! - [`dns`]: queries the cluster DNS; [`findings`]: all of it as findings, for reports and checks.
+//! - [`dns`]: queries the cluster DNS; [`findings`]: turns these states into findings for reports and checks.
 
 pub mod dns;
 pub mod findings;
@@ -53,8 +53,8 @@ pub fn blames_dependency(lines: &[String]) -> bool {
         "leaderelection lost",
         "leader election lost",
         "PostStartHook",
-        // etcd, when the members that it is to join cannot be reached or do not list it yet. It logs every failed start, whatever the
-        // cause, as "discovery failed".
+        // etcd logs these when the members that it joins are unreachable or do not list it yet. "discovery failed" is no such sign,
+        // because etcd logs that for every failed start.
         "cannot fetch cluster info",
         "error validating peerURLs",
     ];

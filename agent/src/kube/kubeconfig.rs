@@ -1,4 +1,4 @@
-//! Kubeconfig files as kubeadm and the kubelet write them: who one is, and where the server is.
+//! Reads and edits the credentials and the server URL in kubeconfig files.
 
 use crate::host::files;
 use base64::Engine;
@@ -33,10 +33,10 @@ struct File {
     current_context: String,
 }
 
-/// What of a file says where its servers are: no key is read.
+/// The clusters and contexts of a kubeconfig, without its credentials.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Places {
+struct ClustersOnly {
     #[serde(default)]
     clusters: Vec<NamedCluster>,
     #[serde(default)]
@@ -61,11 +61,11 @@ struct Cluster {
 #[derive(Deserialize)]
 struct NamedContext {
     name: String,
-    context: ContextOf,
+    context: ContextEntry,
 }
 
 #[derive(Deserialize)]
-struct ContextOf {
+struct ContextEntry {
     cluster: String,
     user: String,
 }
@@ -89,9 +89,9 @@ impl Kubeconfig {
     pub fn read(path: &Path) -> Result<Self, Problem> {
         let text = Zeroizing::new(files::read_text(path)?);
         parse(&text).map_err(|reason| {
-            Problem::new("kubeconfig", format!("cannot use a kubeconfig: {reason}"))
+            Problem::new("kubeconfig", format!("invalid kubeconfig: {reason}"))
                 .at(path.display().to_string())
-                .because("not written by kubeadm, or cut short")
+                .because("the file is truncated, or was not written by kubeadm")
         })
     }
 
@@ -110,7 +110,7 @@ impl Kubeconfig {
     }
 }
 
-/// The server of the file's current context, without reading keys.
+/// The server of the file's current context. `None` if the file does not exist.
 pub fn server_of(path: &Path) -> Result<Option<(String, u16)>, Problem> {
     if !path.exists() {
         return Ok(None);
@@ -119,7 +119,7 @@ pub fn server_of(path: &Path) -> Result<Option<(String, u16)>, Problem> {
 }
 
 fn parse(text: &str) -> Result<Kubeconfig, String> {
-    // The parser's own message may quote a line, and lines hold keys.
+    // The parser's error is dropped because it may quote a line that holds a private key.
     let file: File = serde_saphyr::from_str(text).map_err(|_| "not a kubeconfig".to_owned())?;
     let (context, cluster) = current(&file.contexts, &file.clusters, &file.current_context)?;
     let user = find(&file.users, |it| it.name == context.user, "user")?;
@@ -130,7 +130,7 @@ fn parse(text: &str) -> Result<Kubeconfig, String> {
         authority_pem: pem(
             &cluster.certificate_authority_data,
             &cluster.certificate_authority,
-            "certificate authority",
+            "CA certificate",
         )?,
         certificate_pem: pem(
             &user.client_certificate_data,
@@ -144,21 +144,23 @@ fn parse(text: &str) -> Result<Kubeconfig, String> {
 fn find<'a, T>(all: &'a [T], wanted: impl Fn(&T) -> bool, what: &str) -> Result<&'a T, String> {
     all.iter()
         .find(|it| wanted(it))
-        .ok_or_else(|| format!("its current {what} is not in it"))
+        .ok_or_else(|| format!("the current {what} is not defined"))
 }
 
 fn pem(data: &Option<String>, file: &Option<String>, what: &str) -> Result<String, String> {
     if let Some(data) = data {
         let bytes = STANDARD
             .decode(data.trim())
-            .map_err(|_| format!("its {what} is not base64"))?;
-        return String::from_utf8(bytes).map_err(|_| format!("its {what} is not PEM"));
+            .map_err(|_| format!("the {what} is not valid base64"))?;
+        return String::from_utf8(bytes).map_err(|_| format!("the {what} is not valid PEM"));
     }
-    let file = file.as_ref().ok_or_else(|| format!("it has no {what}"))?;
+    let file = file
+        .as_ref()
+        .ok_or_else(|| format!("the {what} is missing"))?;
     files::read_text(Path::new(file)).map_err(|problem| problem.to_string())
 }
 
-/// `https://host:port`, IPv6 in brackets. People leave the port of https out. A path leads through something else to the API server.
+/// Parses `https://host[:port]`, with IPv6 in brackets. A URL with a path is rejected, because it points to a proxy.
 pub fn split_url(url: &str) -> Option<(String, u16)> {
     let authority = url.strip_prefix("https://")?.trim_end_matches('/');
     let is_host = !authority.is_empty() && !authority.contains('/');
@@ -166,7 +168,7 @@ pub fn split_url(url: &str) -> Option<(String, u16)> {
     split_authority(authority).or_else(|| without_port().filter(|_| is_host))
 }
 
-/// `host:port`, IPv6 in brackets.
+/// Parses `host:port`, with IPv6 in brackets.
 pub fn split_authority(authority: &str) -> Option<(String, u16)> {
     let (host, port) = authority.rsplit_once(':')?;
     let bare = match host.strip_prefix('[') {
@@ -177,8 +179,8 @@ pub fn split_authority(authority: &str) -> Option<(String, u16)> {
     Some((bare.to_owned(), port.parse().ok()?))
 }
 
-/// The same file with another server for the current context's cluster; the rest of the text stays as it is. `None`: it already
-/// has it. The result is read again, as a line that only looks like the right one must not be the one that was changed.
+/// Sets the server of the current context's cluster and keeps the rest of the text. Returns `None` if it is already set.
+/// The result is parsed again to verify that the right line was changed.
 pub fn with_endpoint(text: &str, server: &str) -> Result<Option<String>, String> {
     let present = current_server(text)?;
     if present == server {
@@ -190,7 +192,7 @@ pub fn with_endpoint(text: &str, server: &str) -> Result<Option<String>, String>
         .filter(|(_, line)| server_in(line) == Some(present.as_str()))
         .map(|(number, _)| number)
         .collect();
-    // Several clusters may have the same server: the one whose line changes the current context's is it.
+    // Several clusters may have the same server, so each line is tried until only the current context's server changes.
     for number in lines {
         let changed = replace_line(text, number, server);
         if current_server(&changed).is_ok_and(|now| now == server)
@@ -199,18 +201,18 @@ pub fn with_endpoint(text: &str, server: &str) -> Result<Option<String>, String>
             return Ok(Some(changed));
         }
     }
-    Err("its server stands in no line of its own".to_owned())
+    Err("the server field is not on a line of its own".to_owned())
 }
 
 /// The server of the current context.
 pub fn current_server(text: &str) -> Result<String, String> {
-    let file = read_places(text)?;
+    let file = parse_clusters(text)?;
     Ok(current_cluster(&file)?.server.clone())
 }
 
-/// The same, if the cluster's authority is in the file and is this one.
+/// The server of the current context, if its cluster embeds this CA certificate.
 pub fn server_under(text: &str, authority_pem: &str) -> Option<String> {
-    let file = read_places(text).ok()?;
+    let file = parse_clusters(text).ok()?;
     let cluster = current_cluster(&file).ok()?;
     let data = cluster.certificate_authority_data.as_ref()?;
     let authority = STANDARD.decode(data.trim()).ok()?;
@@ -218,7 +220,7 @@ pub fn server_under(text: &str, authority_pem: &str) -> Option<String> {
     same.then(|| cluster.server.clone())
 }
 
-fn current_cluster(file: &Places) -> Result<&Cluster, String> {
+fn current_cluster(file: &ClustersOnly) -> Result<&Cluster, String> {
     Ok(current(&file.contexts, &file.clusters, &file.current_context)?.1)
 }
 
@@ -226,15 +228,15 @@ fn current<'a>(
     contexts: &'a [NamedContext],
     clusters: &'a [NamedCluster],
     name: &str,
-) -> Result<(&'a ContextOf, &'a Cluster), String> {
+) -> Result<(&'a ContextEntry, &'a Cluster), String> {
     let context = &find(contexts, |it| it.name == name, "context")?.context;
     let cluster = find(clusters, |it| it.name == context.cluster, "cluster")?;
     Ok((context, &cluster.cluster))
 }
 
-/// The servers of all clusters but the current context's, with their names.
+/// The names and servers of all clusters except the current context's.
 fn others(text: &str) -> Result<Vec<(String, String)>, String> {
-    let file = read_places(text)?;
+    let file = parse_clusters(text)?;
     let current = file
         .contexts
         .iter()
@@ -247,8 +249,8 @@ fn others(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(others.map(|it| (it.name, it.cluster.server)).collect())
 }
 
-fn read_places(text: &str) -> Result<Places, String> {
-    // The parser's own message may quote a line, and lines hold keys.
+fn parse_clusters(text: &str) -> Result<ClustersOnly, String> {
+    // The parser's error is dropped because it may quote a line that holds a private key.
     serde_saphyr::from_str(text).map_err(|_| "not a kubeconfig".to_owned())
 }
 
@@ -272,14 +274,14 @@ fn replace_line(text: &str, number: usize, server: &str) -> String {
     lines.join("\n") + if ends { "\n" } else { "" }
 }
 
-/// The same file with every `server:` replaced: kubeadm writes one cluster a file.
+/// Replaces every `server:` line. kubeadm writes one cluster per file.
 pub fn with_server(text: &str, server: &str) -> String {
     map_lines(text, |key, indent| {
         (key == "server").then(|| format!("{indent}server: {server}"))
     })
 }
 
-/// The same file with the embedded client pair replaced by a path, as kubeadm's kubelet-finalize leaves it.
+/// Replaces the embedded client certificate and key with a path, as kubeadm's kubelet-finalize phase does.
 pub fn with_pair_file(text: &str, path: &str) -> String {
     map_lines(text, |key, indent| match key {
         "client-certificate-data" => Some(format!("{indent}client-certificate: {path}")),
@@ -288,7 +290,7 @@ pub fn with_pair_file(text: &str, path: &str) -> String {
     })
 }
 
-/// The same file with another embedded client pair. Read again, as one that is broken locks everybody out.
+/// Replaces the embedded client certificate and key. The result is parsed again, because a broken file would lock its users out.
 pub fn with_pair(
     text: &str,
     certificate_pem: &str,
@@ -306,7 +308,9 @@ pub fn with_pair(
     let back = parse(&changed)?;
     match back.certificate_pem == certificate_pem && *back.key_pem == key_pem {
         true => Ok(changed),
-        false => Err("its client certificate stands in no lines of its own".to_owned()),
+        false => {
+            Err("the client certificate and key are not embedded on lines of their own".to_owned())
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! kubectl with the administrator's file, against the API server of this host and not through the endpoint.
+//! Runs kubectl with admin.conf against this node's API server, bypassing the cluster endpoint.
 
 use super::api::local_endpoint;
 use crate::host::tool::Tool;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 pub const KUBELET_HEALTH_PORT: u16 = 10248;
 
-/// One question to the kubelet on this host.
+/// Probes the kubelet's `/healthz` once.
 pub async fn kubelet_health(within: Duration) -> Result<(), Problem> {
     let answer = plain_get("127.0.0.1", KUBELET_HEALTH_PORT, "/healthz", within).await?;
     match answer.success() {
         true => Ok(()),
         false => Err(Problem::new(
             "kubelet-unhealthy",
-            format!("the kubelet's /healthz answers {}", answer.status),
+            format!("the kubelet's /healthz returned HTTP {}", answer.status),
         )),
     }
 }

@@ -5,10 +5,10 @@ use super::kubeconfig::split_authority;
 use crate::paths::Paths;
 
 const MANIFEST: &str = "manifests/kube-apiserver.yaml";
-const ASIDE: &str = "tmp/kube-apiserver.yaml";
+const PARKED_MANIFEST: &str = "tmp/kube-apiserver.yaml";
 const ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint:";
 
-/// `None` on a node without an API server. Not from the machine's addresses: a virtual one among them is the endpoint, not the node.
+/// `None` on a node without an API server. The host's addresses are not used, because one of them may be the virtual IP.
 pub fn api_server(paths: &Paths) -> Option<(String, u16)> {
     let manifest = std::fs::read_to_string(paths.kubernetes().join(MANIFEST)).ok()?;
     advertised(&manifest).or_else(|| local_endpoint(paths).ok())
@@ -19,9 +19,9 @@ pub fn intended_api_server(paths: &Paths) -> Option<(String, u16)> {
     api_server(paths).or_else(|| local_endpoint(paths).ok())
 }
 
-/// Also while a recovery has set its API server aside.
+/// Also true while a recovery has moved the API server's manifest aside.
 pub fn is_control_plane(paths: &Paths) -> bool {
-    [MANIFEST, ASIDE]
+    [MANIFEST, PARKED_MANIFEST]
         .iter()
         .any(|it| paths.kubernetes().join(it).exists())
 }

@@ -30,7 +30,7 @@ fn text<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
 fn unusable(path: &str, reason: impl Into<String>) -> Problem {
     Problem::new(
         "cluster-object",
-        format!("cannot use an object of the cluster: {}", reason.into()),
+        format!("invalid Kubernetes object: {}", reason.into()),
     )
     .at(path)
     .because("it was not written by kubeadm, or was edited by hand")

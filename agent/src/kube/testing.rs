@@ -1,4 +1,4 @@
-//! An API server for tests: objects in memory, merge patches with resource versions, over TLS with a client certificate.
+//! A fake API server that keeps objects in memory, supports merge patches with resource versions, and requires mutual TLS.
 
 use crate::host::files;
 use crate::paths::Paths;
@@ -20,7 +20,7 @@ use tokio_rustls::TlsAcceptor;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Sees each request that changes something, before it is carried out.
+/// A hook that runs before each mutating request.
 pub type Before = Box<dyn FnMut(&Method, &str, &mut BTreeMap<String, Value>) + Send>;
 
 pub struct FakeApi {
@@ -31,7 +31,7 @@ pub struct FakeApi {
 }
 
 impl FakeApi {
-    /// Listens on loopback; a control plane's files below `paths` lead to it.
+    /// Listens on the loopback address, and writes a control plane's kubeconfigs under `paths` that point to it.
     pub async fn start() -> Self {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
@@ -130,7 +130,7 @@ async fn answer(
     before: Arc<Mutex<Option<Before>>>,
 ) -> Result<Response<Full<Bytes>>, hyper::Error> {
     let (method, path) = (request.method().clone(), request.uri().to_string());
-    // Its memory is never behind.
+    // The fake has no cache, so cached reads are ordinary reads.
     let path = path
         .replace("&resourceVersion=0", "")
         .replace("?resourceVersion=0", "");
@@ -152,7 +152,7 @@ async fn answer(
     }
     let (status, value) = match (method, objects.get_mut(whole)) {
         (_, None) => (404, json!({"message": "not found"})),
-        (Method::PATCH | Method::DELETE, Some(object)) if differs(object, &body) => {
+        (Method::PATCH | Method::DELETE, Some(object)) if uid_differs(object, &body) => {
             (409, json!({"message": "another uid"}))
         }
         (Method::PATCH | Method::PUT, Some(object)) => change(object, &body),
@@ -167,7 +167,7 @@ async fn answer(
     Ok(response)
 }
 
-/// Of many objects: one is made by its name, those with a label are listed and deleted together.
+/// Handles requests on a collection: create, and list or delete by label.
 fn collection(
     method: &Method,
     path: &str,
@@ -201,8 +201,8 @@ fn collection(
     Some((200, json!({"items": items})))
 }
 
-/// A deletion's options and a patch may say which object they are for.
-fn differs(object: &Value, body: &Value) -> bool {
+/// Whether the delete options or the patch name a different UID.
+fn uid_differs(object: &Value, body: &Value) -> bool {
     let wanted = [&body["preconditions"]["uid"], &body["metadata"]["uid"]];
     let mut wanted = wanted.into_iter().filter(|it| !it.is_null());
     wanted.any(|it| *it != object["metadata"]["uid"])

@@ -25,7 +25,7 @@ impl Token {
         }
     }
 
-    /// `id.secret`, as kubeadm takes it.
+    /// The token in kubeadm's `id.secret` form.
     pub fn full(&self) -> Zeroizing<String> {
         Zeroizing::new(format!("{}.{}", self.id, self.secret.as_str()))
     }
@@ -34,7 +34,7 @@ impl Token {
         format!("{SECRETS}/bootstrap-token-{}", self.id)
     }
 
-    /// The Secret of a token that lets `node` join until `expires`. Signing is how the joiner checks cluster-info.
+    /// The Secret of a token that lets `node` join until `expires`. The node needs the signing usage to verify cluster-info.
     pub fn secret(&self, node: &str, expires: jiff::Timestamp) -> Value {
         json!({
             "apiVersion": "v1",
@@ -68,7 +68,7 @@ fn description(node: &str) -> String {
     format!("{OURS} {node}")
 }
 
-/// The names of those Secrets of a list that were made for `node`.
+/// The names of the Secrets in a list that were created for `node`.
 pub fn made_for(node: &str, list: &Value) -> Vec<String> {
     use base64::Engine;
     let wanted = base64::engine::general_purpose::STANDARD.encode(description(node));
@@ -80,7 +80,7 @@ pub fn made_for(node: &str, list: &Value) -> Vec<String> {
         .collect()
 }
 
-/// How long a token lives: kubeadm's form of a duration, or 15 minutes.
+/// Parses a token's TTL in kubeadm's duration format. The default is 15 minutes.
 pub fn lifetime(text: &str) -> Result<jiff::SignedDuration, Problem> {
     if text.is_empty() {
         return Ok(jiff::SignedDuration::from_mins(15));
@@ -89,9 +89,9 @@ pub fn lifetime(text: &str) -> Result<jiff::SignedDuration, Problem> {
     parsed
         .filter(jiff::SignedDuration::is_positive)
         .ok_or_else(|| {
-            Problem::new("token-ttl", format!("{text:?} is no length of time"))
+            Problem::new("token-ttl", format!("{text:?} is not a positive duration"))
                 .at("token_ttl")
-                .next("write it as in 15m or 1h30m")
+                .next("use a duration such as 15m or 1h30m")
         })
 }
 
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn looks_as_kubeadm_wants_it() {
+    fn a_token_has_kubeadms_format() {
         let token = Token::random();
         let full = token.full();
         let (id, secret) = full.split_once('.').unwrap();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn is_bound_in_time_and_to_joining() {
+    fn a_token_expires_and_only_permits_joining() {
         let token = Token::random();
         let secret = token.secret("w1", "2026-11-21T01:02:03.9Z".parse().unwrap());
         let data = secret["stringData"].as_object().unwrap();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_lengths_of_time() {
+    fn parses_ttls() {
         for (text, minutes) in [
             ("", Some(15)),
             ("15m", Some(15)),

@@ -7,19 +7,19 @@ use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// `kubeadm init phase ...`.
+/// Runs `kubeadm init phase ...`.
 pub async fn phase(context: &Context, words: &[&str], config: &str) -> Result<(), Problem> {
     let words: Vec<&str> = ["init", "phase"].iter().chain(words).copied().collect();
     kubeadm(context, &words, config).await
 }
 
-/// kubeadm with these words and this configuration, which may hold a token.
+/// Runs kubeadm with these arguments and this configuration, which may contain a token.
 pub async fn kubeadm(context: &Context, words: &[&str], config: &str) -> Result<(), Problem> {
     let say = |line: &str| say_line(context, line);
     run(context, words, config, &say).await.map(drop)
 }
 
-/// What kubeadm answers.
+/// Runs kubeadm and returns its standard output.
 pub async fn ask(context: &Context, words: &[&str], config: &str) -> Result<String, Problem> {
     let output = run(context, words, config, &|_| ()).await?;
     Ok(output.stdout)
@@ -35,7 +35,7 @@ async fn run(
     let output = Tool::new("kubeadm")
         .args(words.iter().copied())
         .args(["--config", &file.0.display().to_string()])
-        // It lives for a moment, and would spend a third of that on collecting garbage.
+        // kubeadm runs only briefly, and would spend a third of that time on garbage collection.
         .env("GOGC", "800")
         .timeout(context.time_left())
         .on_line(say)
@@ -51,7 +51,7 @@ pub fn judge(words: &[&str], output: &Output) -> Result<(), Problem> {
     }
     Err(Problem::new("kubeadm-failed", reason(output))
         .at(format!("kubeadm {}", words.join(" ")))
-        .next("look at the step's log; the order is safe to run again"))
+        .next("check kubeadm's output in the step's log; the step is safe to retry"))
 }
 
 pub fn say_line(context: &Context, line: &str) {
@@ -61,7 +61,7 @@ pub fn say_line(context: &Context, line: &str) {
     }
 }
 
-/// What kubeadm itself calls the error, or else its last words.
+/// The lines that kubeadm marks as errors, or else its last line.
 fn reason(output: &Output) -> String {
     let lines = || {
         output
@@ -81,7 +81,7 @@ fn reason(output: &Output) -> String {
         .map_or_else(|| format!("exit code {}", output.code), str::to_owned)
 }
 
-/// Removed when dropped; the folder is on a tmpfs, so that a power cut removes it too.
+/// The file is removed on drop. It is on tmpfs, so a power failure removes it too.
 struct ConfigFile(PathBuf);
 
 impl ConfigFile {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn prefers_what_kubeadm_calls_an_error() {
+    fn prefers_lines_that_kubeadm_marks_as_errors() {
         assert_eq!(
             failed(
                 "W1120 a warning\nerror execution phase preflight: x\n\t[ERROR Port-6443]: in use\nTo see the stack trace...\n"

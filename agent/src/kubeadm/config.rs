@@ -16,7 +16,7 @@ pub struct Config {
     kube_proxy: Value,
     user_tokens: bool,
     user_algorithm: bool,
-    /// The node has the role worker, alone or beside control-plane.
+    /// Whether the node has the worker role, alone or in addition to control-plane.
     worker: bool,
 }
 
@@ -62,7 +62,7 @@ impl Config {
         documents::render([&self.init, &self.cluster, &self.kubelet, &self.kube_proxy])
     }
 
-    /// The same, with patches of ours for the pods that kubeadm writes. It takes one folder: the user's, if there is one.
+    /// Adds quorate's static pod patches. kubeadm accepts only one patch directory, so the user's takes precedence.
     pub fn with_patches(&self, folder: &str) -> Self {
         let mut config = self.clone();
         if config.init["patches"].is_null() {
@@ -71,7 +71,7 @@ impl Config {
         config
     }
 
-    /// For `kubeadm init phase certs`, into another folder than the final one.
+    /// For `kubeadm init phase certs`, with a staging directory as the output.
     pub fn for_certificates(&self, folder: &str) -> String {
         let mut cluster = self.cluster.clone();
         cluster["certificatesDir"] = json!(folder);
@@ -103,8 +103,8 @@ impl Config {
         documents::render([&self.init, &cluster, &self.kubelet, &self.kube_proxy])
     }
 
-    /// For the phases that talk to the API. kubeadm makes a token of 24 hours unless it is given one:
-    /// here one whose group may do nothing, and which is over in a moment.
+    /// For the phases that call the API server. kubeadm creates a 24-hour token unless it is given one,
+    /// so it gets a token that has no permissions and expires after a minute.
     pub fn for_cluster_objects(&self, throwaway_token: &str) -> String {
         let mut init = self.init.clone();
         if !self.user_tokens {
@@ -119,7 +119,7 @@ impl Config {
         documents::render([&init, &self.cluster, &self.kubelet, &self.kube_proxy])
     }
 
-    /// Whether the user asked for bootstrap tokens of his own, which are then left alone.
+    /// Whether the user configured bootstrap tokens. quorate does not change those.
     pub fn has_user_tokens(&self) -> bool {
         self.user_tokens
     }
@@ -139,13 +139,13 @@ impl Config {
             .unwrap_or(super::layout::ETCD_DATA)
     }
 
-    /// Of a member that was made when the user's documents said something else.
+    /// Overrides etcd's data directory, for a member that was created with a different `dataDir`.
     pub fn with_etcd_data(mut self, folder: &str) -> Self {
         self.cluster["etcd"]["local"]["dataDir"] = json!(folder);
         self
     }
 
-    /// Whether the user has the control plane's pods run as others than root.
+    /// Whether the control plane pods run as non-root users.
     pub fn is_rootless(&self) -> bool {
         self.cluster["featureGates"]["RootlessControlPlane"] == true
     }
@@ -156,7 +156,7 @@ impl Config {
             .unwrap_or_default()
     }
 
-    /// The loopback address that etcd answers on: of the family of the node's own address.
+    /// The loopback address that etcd listens on. It has the same IP family as the node's address.
     pub fn loopback(&self) -> &'static str {
         let address = self.init["localAPIEndpoint"]["advertiseAddress"].as_str();
         if address.is_some_and(|it| it.contains(':')) {

@@ -5,7 +5,7 @@ use quorate_proto::kubeadm::CRI_SOCKET;
 use serde_json::{Map, Value, json};
 
 pub const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
-const NOT_BEHIND_BALANCERS: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+const EXCLUDE_FROM_BALANCERS: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 const SOCKET: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 
 /// The taint that keeps workloads off a control plane.
@@ -13,8 +13,8 @@ pub fn default_taint() -> Value {
     json!({"key": CONTROL_PLANE, "effect": "NoSchedule"})
 }
 
-/// A merge patch that makes `node` a control plane, or nothing if it is one. Bound to the version that was read.
-/// One that is also a `worker` stays a target of Services of type LoadBalancer.
+/// A merge patch that marks `node` as a control plane, or `None` if it is marked. The patch fails if the Node has changed since.
+/// A control plane that is also a `worker` remains a backend for LoadBalancer Services.
 pub fn patch(node: &Value, taints: &[Value], worker: bool) -> Option<Value> {
     let present = array(&node["spec"]["taints"]).to_vec();
     let mut wanted = taints.to_vec();
@@ -27,7 +27,7 @@ pub fn patch(node: &Value, taints: &[Value], worker: bool) -> Option<Value> {
     let metadata = &node["metadata"];
     let mut labels = Map::from_iter([(CONTROL_PLANE.to_owned(), json!(""))]);
     if !worker {
-        labels.insert(NOT_BEHIND_BALANCERS.to_owned(), json!(""));
+        labels.insert(EXCLUDE_FROM_BALANCERS.to_owned(), json!(""));
     }
     let labelled = labels.keys().all(|label| metadata["labels"][label] == "");
     let annotated = metadata["annotations"][SOCKET] == CRI_SOCKET;
@@ -44,7 +44,7 @@ pub fn patch(node: &Value, taints: &[Value], worker: bool) -> Option<Value> {
     }))
 }
 
-/// A taint is the same by key and effect; the API adds times and leaves out empty values.
+/// Compares taints by key and effect, because the API server adds timestamps and omits empty values.
 pub fn same_taint(one: &Value, other: &Value) -> bool {
     one["key"] == other["key"] && one["effect"] == other["effect"]
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_once_and_keeps_what_is_there() {
+    fn the_patch_is_idempotent_and_keeps_other_labels_and_taints() {
         let not_ready = json!({"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule", "timeAdded": "x"});
         let mut node = json!({
             "metadata": {"resourceVersion": "7", "labels": {"a": "b"}},
@@ -66,7 +66,7 @@ mod tests {
         });
         let patch = super::patch(&node, &[default_taint()], false).unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
-        assert_eq!(patch["metadata"]["labels"][NOT_BEHIND_BALANCERS], "");
+        assert_eq!(patch["metadata"]["labels"][EXCLUDE_FROM_BALANCERS], "");
         assert_eq!(patch["spec"]["taints"], json!([default_taint(), not_ready]));
 
         crate::kubeadm::documents::merge(&mut node, &patch);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn no_taint_where_none_is_wanted() {
+    fn a_control_plane_that_is_a_worker_gets_only_the_role_label() {
         let node = json!({"metadata": {"resourceVersion": "7"}, "spec": {}});
         let patch = super::patch(&node, &[], true).unwrap();
         assert_eq!(patch["spec"]["taints"], json!([]));

@@ -1,4 +1,4 @@
-//! Notices that the kubelet or a static pod of this node cannot start, and finds out why. It needs no API server: the sources are
+//! Detects that the kubelet or a static pod of this node cannot start, and finds out why. It needs no API server: the sources are
 //! systemd, containerd, the containers' log files and the kubelet's journal.
 
 use super::config::Config;
@@ -21,8 +21,8 @@ pub const API_SERVER: &str = "kube-apiserver";
 pub const CONTROLLER_MANAGER: &str = "kube-controller-manager";
 pub const SCHEDULER: &str = "kube-scheduler";
 
-/// A normal wait ends before the first look, or after a few.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// A normal wait ends within the first few polls.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A container that has run for longer than this did not fail at its start.
 const SHORT_RUN_MS: i64 = 60_000;
 /// A mount or a pull that still fails this long after its first failure will not succeed by itself.
@@ -45,10 +45,11 @@ const START_ERRORS: [&str; 9] = [
 ];
 /// What the API server exits with after it has tried for 20 s to connect to etcd.
 const NO_STORAGE: &str = "error creating storage factory";
-const CORRECT: &str = "correct the cluster file or the artifact, then apply the cluster file again";
+const NEXT_STEP: &str =
+    "correct the cluster file or the artifact, then apply the cluster file again";
 
-/// Runs `work`, but fails as soon as the kubelet or one of these static pods is in a crash loop or cannot be started. If `work` gives up
-/// waiting, its problem gets the cause that is known.
+/// Runs `work`, but fails as soon as the kubelet or one of these static pods is in a crash loop or cannot be started. If `work` times
+/// out, any known cause is added to its error.
 pub fn guard<T>(
     context: &Context,
     pods: &[&'static str],
@@ -91,13 +92,13 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
     let mut kubelet = KubeletHistory::default();
     let mut histories: Vec<PodHistory> = pods.iter().map(|_| PodHistory::default()).collect();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if kubelet.is_looping(kubelet_exits(context).await) {
             let lines = kubelet_lines().await;
             return Problem::new(CRASH_LOOP, "the kubelet is in a crash loop")
                 .at(node(context))
                 .because(quote(&lines))
-                .next(CORRECT);
+                .next(NEXT_STEP);
         }
         for (pod, history) in pods.iter().zip(&mut histories) {
             if *pod == API_SERVER {
@@ -113,7 +114,7 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
                 return Problem::new(code, what)
                     .at(node(context))
                     .because(stopped.cause())
-                    .next(CORRECT);
+                    .next(NEXT_STEP);
             }
         }
     }
@@ -153,7 +154,7 @@ fn node(context: &Context) -> &str {
     context.node().map_or("NODE", |node| &node.name)
 }
 
-/// What is known of a static pod whose container is not running.
+/// The observed state of a static pod whose container is not running.
 #[derive(Clone, Debug, Default)]
 struct Stopped {
     run: Option<Run>,
@@ -164,7 +165,7 @@ struct Stopped {
 /// The last run of a container.
 #[derive(Clone, Debug, Default)]
 struct Run {
-    /// The log's folder. A changed manifest is another pod, with another folder.
+    /// The log directory. A changed manifest creates a new pod with a new directory.
     folder: PathBuf,
     restarts: u64,
     first_ms: i64,
@@ -196,7 +197,7 @@ async fn stopped(context: &Context, pod: &str) -> Option<Stopped> {
         return None;
     }
     let container = Container::system(pod);
-    // The log comes first. A run that starts between the two looks must not be taken for one that has exited.
+    // Read the log first, so that a run that starts between the two checks is not mistaken for one that has exited.
     let newest = container.newest_attempt(&context.paths);
     if containers::is_running(pod).await.ok()? {
         return None;
@@ -236,10 +237,10 @@ fn is_start_error(line: &str, pod: &str) -> bool {
 /// What one watch has seen of a static pod.
 #[derive(Default)]
 struct PodHistory {
-    /// The log folder of the current series of crashes, and the restart count of its first one.
+    /// The log directory of the current series of crashes, and the restart count of the first crash.
     crashes: Option<(PathBuf, u64)>,
     first_error_ms: Option<i64>,
-    /// Since when this node's etcd has been healthy at every look. It is observed only for the API server.
+    /// The time since which this node's etcd has been healthy at every poll. It is tracked only for the API server.
     etcd_healthy_ms: Option<i64>,
 }
 
@@ -267,7 +268,7 @@ impl PodHistory {
                 return Some(CRASH_LOOP);
             }
         }
-        // Errors from before the last run have been overcome.
+        // Errors from before the last run no longer apply.
         let after_ms = stopped
             .run
             .as_ref()
@@ -285,7 +286,7 @@ impl PodHistory {
     }
 }
 
-/// How often the kubelet has exited. `None` while its exits say nothing about it: without its configuration or containerd it cannot run.
+/// How often the kubelet has exited. `None` while its configuration or containerd is missing, because exits are expected then.
 async fn kubelet_exits(context: &Context) -> Option<u64> {
     if !Layout::of(&context.paths).kubelet("config.yaml").exists() {
         return None;
@@ -303,7 +304,7 @@ async fn kubelet_exits(context: &Context) -> Option<u64> {
     has_runtime.then_some(restarts + u64::from(waits))
 }
 
-/// The fewest exits that one watch has seen.
+/// The lowest exit count that one watch has seen.
 #[derive(Default)]
 struct KubeletHistory(Option<u64>);
 
@@ -320,16 +321,16 @@ impl KubeletHistory {
 /// The kubelet's own last lines. systemd's messages about the restart would push them out.
 async fn kubelet_lines() -> Vec<String> {
     let mut lines = logs::unit_tail(kubelet::UNIT, 8 * QUOTED_LINES).await;
-    let of_systemd = [
+    let systemd_prefixes = [
         "kubelet.service: ",
         "Started ",
         "Stopped ",
         "Stopping ",
         "Flag --",
     ];
-    lines.retain(|line| !of_systemd.iter().any(|start| line.starts_with(start)));
+    lines.retain(|line| !systemd_prefixes.iter().any(|start| line.starts_with(start)));
     if lines.is_empty() {
-        lines.push("its journal is empty".to_owned());
+        lines.push("the kubelet's journal is empty".to_owned());
     }
     lines
 }

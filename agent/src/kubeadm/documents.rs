@@ -3,7 +3,7 @@
 pub use quorate_proto::kubeadm::documents::{Kind, parse, refused};
 use serde_json::{Map, Value};
 
-/// Lays `over` on `under`: maps key by key, argument lists by argument name, anything else replaces.
+/// Merges `over` into `under`. Maps merge by key, argument lists by argument name and `certSANs` as a set. Other values are replaced.
 pub fn merge(under: &mut Value, over: &Value) {
     match (under, over) {
         (Value::Object(under), Value::Object(over)) => merge_maps(under, over),
@@ -30,7 +30,7 @@ fn merge_maps(under: &mut Map<String, Value>, over: &Map<String, Value>) {
     }
 }
 
-/// v1beta4 writes arguments as a list of `{name, value}`; one name may come twice.
+/// v1beta4 writes arguments as a list of `{name, value}`, in which a name may repeat.
 fn is_arguments(key: &str) -> bool {
     matches!(key, "extraArgs" | "kubeletExtraArgs" | "extraEnvs")
 }
@@ -48,7 +48,7 @@ fn add_missing(ours: &mut Vec<Value>, theirs: &[Value]) {
     }
 }
 
-/// One text of several documents. JSON is YAML too, and leaves no doubt about what is a string.
+/// Renders a multi-document YAML stream. Each document is JSON, which is valid YAML and quotes every string.
 pub fn render<'a>(documents: impl IntoIterator<Item = &'a Value>) -> String {
     documents
         .into_iter()

@@ -15,17 +15,17 @@ use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// Where etcd has all that it has; it makes itself at home in an empty one.
+/// The subdirectory that holds all of etcd's data. etcd accepts an empty one.
 const MEMBER: &str = "member";
 const VOLUME: &str = "etcd-member";
-/// In the container, beside what etcd uses.
+/// A path in the container that etcd does not use.
 const MOUNTED_AT: &str = "/var/lib/quorate/etcd-member";
-/// Named as kubeadm wants it: the pod, and the kind of patch.
+/// kubeadm requires the file name to consist of the target and the patch type.
 const PATCH: &str = "etcd+strategic.json";
 
-/// Makes the folder. With the configuration that is returned kubeadm writes a manifest that needs it.
+/// Creates the directory, and returns a configuration with which kubeadm writes a manifest that requires it.
 pub fn keep(context: &Context, config: &Config) -> Result<Config, Problem> {
-    // Whoever etcd runs as then could not write to it.
+    // A non-root etcd could not write to the directory.
     if config.is_rootless() {
         return Ok(config.clone());
     }
@@ -38,12 +38,12 @@ pub fn keep(context: &Context, config: &Config) -> Result<Config, Problem> {
     Ok(config.with_patches(&patches.display().to_string()))
 }
 
-/// Whether the pod of this manifest does not start without the data.
+/// Whether this manifest has the guard volume.
 pub fn is_kept(manifest: &str) -> bool {
     matches!(kept(manifest), Ok(None))
 }
 
-/// Returns whether it was missing.
+/// Adds the guard volume to the manifest. Returns whether it was missing.
 pub fn put_back(paths: &Paths) -> Result<bool, Problem> {
     let file = Layout::of(paths).etcd_manifest();
     let Some(text) = kept(&files::read_text(&file)?)? else {
@@ -53,7 +53,7 @@ pub fn put_back(paths: &Paths) -> Result<bool, Problem> {
     Ok(true)
 }
 
-/// The manifest with the volume; `None`: it has it.
+/// The manifest with the guard volume added, or `None` if it already has the volume.
 fn kept(manifest: &str) -> Result<Option<String>, Problem> {
     let patch = patch(&etcd_manifest::data(manifest)?);
     let spec = &patch["spec"];
@@ -78,19 +78,19 @@ mod tests {
     use crate::testing::context::{Folder, context_under};
     use quorate_proto::v1::{ClusterConfig, NodeConfig};
 
-    const USERS: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
+    const DOCUMENT_HEADER: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
 
     fn config(document: &str) -> Config {
         let cluster = ClusterConfig {
             version: "v1.33.13".into(),
-            kubeadm_documents: vec![format!("{USERS}{document}\n")],
+            kubeadm_documents: vec![format!("{DOCUMENT_HEADER}{document}\n")],
             ..ClusterConfig::default()
         };
         Config::build(&cluster, &NodeConfig::default()).unwrap()
     }
 
     #[test]
-    fn what_an_upgrade_has_left_out_is_put_back_once() {
+    fn a_volume_removed_by_an_upgrade_is_restored_once() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let file = Layout::of(&paths).etcd_manifest();
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(read(&text), expected);
     }
 
-    /// What kubeadm is told, and whether etcd has a place below the root.
+    /// Returns the patch or patch directory that kubeadm is given, and whether the member directory was created.
     fn kept(document: &str) -> (Value, bool) {
         let root = tempfile::tempdir().unwrap();
         let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
@@ -120,15 +120,15 @@ mod tests {
         let patch = folder
             .as_str()
             .and_then(|folder| std::fs::read(Path::new(folder).join(PATCH)).ok());
-        let told = match patch {
+        let given = match patch {
             Some(bytes) => serde_json::from_slice(&bytes).unwrap(),
             None => folder,
         };
-        (told, root.path().join("srv/etcd/member").is_dir())
+        (given, root.path().join("srv/etcd/member").is_dir())
     }
 
     #[test]
-    fn the_pod_needs_the_folder_that_is_made_here() {
+    fn the_pod_requires_the_created_directory() {
         let (patch, there) = kept("ClusterConfiguration\netcd: {local: {dataDir: /srv/etcd}}");
         let spec = &patch["spec"];
         let volume = &spec["volumes"][0];
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_user_patches_or_runs_otherwise_stays_so() {
+    fn no_guard_is_added_with_user_patches_or_a_rootless_control_plane() {
         let rootless = "ClusterConfiguration\netcd: {local: {dataDir: /srv/etcd}}\n\
                         featureGates: {RootlessControlPlane: true}";
         assert_eq!(kept(rootless), (Value::Null, false));

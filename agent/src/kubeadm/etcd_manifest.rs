@@ -10,9 +10,9 @@ pub const MANIFEST: &str = "etcd.yaml";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// Each start makes a cluster of one of the data.
+    /// Every start forces a new single-member cluster from the data.
     Forced,
-    /// As a member that has its data.
+    /// The member starts normally from its existing data.
     Settled,
 }
 
@@ -23,29 +23,29 @@ pub struct Own {
 }
 
 const FORCE: &str = "--force-new-cluster=true";
-/// What says with whom it starts.
-const MEMBERS: [&str; 3] = [
+/// The flags that determine the initial membership.
+const MEMBERSHIP_FLAGS: [&str; 3] = [
     "--initial-cluster=",
     "--initial-cluster-state=",
     "--force-new-cluster",
 ];
 
-/// Whom the manifest is for.
+/// The name and peer URL of the manifest's member.
 pub fn own_member(manifest: &str) -> Result<Own, Problem> {
     let pod = parse(manifest)?;
     let own = value(&pod, "--name=").zip(value(&pod, "--initial-advertise-peer-urls="));
     let (name, peer_url) =
-        own.ok_or_else(|| malformed("it names no --name or --initial-advertise-peer-urls"))?;
+        own.ok_or_else(|| malformed("--name or --initial-advertise-peer-urls is not set"))?;
     Ok(Own { name, peer_url })
 }
 
-/// Where its data is.
+/// The member's data directory.
 pub fn data(manifest: &str) -> Result<String, Problem> {
     let data = value(&parse(manifest)?, "--data-dir=");
-    data.ok_or_else(|| malformed("it names no --data-dir"))
+    data.ok_or_else(|| malformed("--data-dir is not set"))
 }
 
-/// Where its `--wal-dir` is on the host. `None` if it has none, or if that is on no hostPath volume and so ends with the container.
+/// The host path of `--wal-dir`. `None` if the flag is not set, or if the directory is not on a hostPath volume and so is ephemeral.
 pub fn wal(manifest: &str) -> Option<String> {
     let pod = parse(manifest).ok()?;
     let wal = value(&pod, "--wal-dir=")?;
@@ -62,14 +62,16 @@ pub fn wal(manifest: &str) -> Option<String> {
     Some(folder.join(rest).display().to_string())
 }
 
-/// The manifest for a member that is alone.
+/// Rewrites the manifest for a single-member cluster.
 pub fn starting(manifest: &str, start: Start) -> Result<String, Problem> {
     let own = own_member(manifest)?;
     let mut pod = parse(manifest)?;
     let command = arguments_mut(&mut pod)?;
     command.retain(|it| {
         let text = it.as_str().unwrap_or_default();
-        !MEMBERS.iter().any(|prefix| text.starts_with(prefix))
+        !MEMBERSHIP_FLAGS
+            .iter()
+            .any(|prefix| text.starts_with(prefix))
     });
     command.push(json!(format!(
         "--initial-cluster={}={}",
@@ -79,10 +81,10 @@ pub fn starting(manifest: &str, start: Start) -> Result<String, Problem> {
     if start == Start::Forced {
         command.push(json!(FORCE));
     }
-    written(&pod)
+    to_yaml(&pod)
 }
 
-/// The manifest with a volume that the first container mounts; `None`: it has one of that name.
+/// Adds a volume and mounts it in the first container. Returns `None` if a volume with that name exists.
 pub fn with_volume(
     manifest: &str,
     volume: &Value,
@@ -98,7 +100,7 @@ pub fn with_volume(
     let container = container.ok_or_else(|| malformed("it has no container"))?;
     add(&mut container["volumeMounts"], mount);
     add(&mut pod["spec"]["volumes"], volume);
-    written(&pod).map(Some)
+    to_yaml(&pod).map(Some)
 }
 
 fn add(list: &mut Value, item: &Value) {
@@ -108,13 +110,13 @@ fn add(list: &mut Value, item: &Value) {
     }
 }
 
-/// Only what reads back as it is meant.
-fn written(pod: &Value) -> Result<String, Problem> {
+/// Serializes the pod, and verifies that the text parses back to the same value.
+fn to_yaml(pod: &Value) -> Result<String, Problem> {
     let text = serde_saphyr::to_string(pod).map_err(|error| malformed(&error.to_string()))?;
     let back: Option<Value> = serde_saphyr::from_str(&text).ok();
     match back.as_ref() == Some(pod) {
         true => Ok(text),
-        false => Err(malformed("it does not survive being written")),
+        false => Err(malformed("its content changes when it is written as YAML")),
     }
 }
 
@@ -122,13 +124,13 @@ pub fn is_forced(manifest: &str) -> bool {
     manifest.contains("--force-new-cluster")
 }
 
-/// What the node has of etcd, its tools among it.
+/// The etcd image, which also contains etcd's tools.
 pub fn image(manifest: &str) -> Result<String, Problem> {
     let pod = parse(manifest)?;
     let image = pod["spec"]["containers"][0]["image"].as_str();
     image
         .map(str::to_owned)
-        .ok_or_else(|| malformed("it names no image"))
+        .ok_or_else(|| malformed("its first container has no image"))
 }
 
 fn parse(manifest: &str) -> Result<Value, Problem> {
@@ -136,7 +138,7 @@ fn parse(manifest: &str) -> Result<Value, Problem> {
         serde_saphyr::from_str(manifest).map_err(|error| malformed(&error.to_string()))?;
     match pod["kind"] == "Pod" {
         true => Ok(pod),
-        false => Err(malformed("it is no Pod")),
+        false => Err(malformed("it is not a Pod")),
     }
 }
 
@@ -156,10 +158,10 @@ fn arguments_mut(pod: &mut Value) -> Result<&mut Vec<Value>, Problem> {
 fn malformed(reason: &str) -> Problem {
     Problem::new(
         "manifest",
-        format!("cannot read the static pod of etcd: {reason}"),
+        format!("cannot read etcd's static pod manifest: {reason}"),
     )
     .at(MANIFEST)
-    .because("it was edited by hand, or is another pod's")
+    .because("the manifest was edited by hand, or defines a different pod")
     .next("man quorate-recovery")
 }
 
@@ -190,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whom_it_starts_with_changes() {
+    fn only_the_membership_flags_change() {
         let own = own_member(SAMPLE).unwrap();
         assert_eq!(
             (own.name.as_str(), own.peer_url.as_str()),
@@ -205,7 +207,7 @@ mod tests {
         assert_eq!(data(&settled).unwrap(), "/var/lib/etcd");
         let (mut was, now) = (parse(SAMPLE).unwrap(), parse(&settled).unwrap());
         let arguments = arguments_mut(&mut was).unwrap();
-        // kubeadm's own order of the arguments does not matter.
+        // The order of the arguments does not matter.
         arguments.retain(|it| !it.as_str().unwrap().starts_with("--initial-cluster"));
         arguments.push(json!("--initial-cluster=n2=https://10.77.0.12:2380"));
         arguments.push(json!("--initial-cluster-state=existing"));
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_etcd_is_refused() {
+    fn a_manifest_that_is_not_etcds_is_rejected() {
         for text in [
             "a: [",
             "kind: List",

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 pub const ANSWER: Duration = Duration::from_secs(2);
 
-/// The id of the etcd that answers on this host, or nothing if none does.
+/// The member ID of the etcd on this node, or `None` if it does not respond.
 pub async fn running_member(config: &Config) -> Option<u64> {
     let answer = plain_get(config.loopback(), METRICS_PORT, "/metrics", ANSWER)
         .await
@@ -16,7 +16,7 @@ pub async fn running_member(config: &Config) -> Option<u64> {
     server_id(&String::from_utf8_lossy(&answer.body))
 }
 
-/// From `etcd_server_id{server_id="8e9e05c52164694d"} 1`.
+/// Parses `etcd_server_id{server_id="8e9e05c52164694d"} 1`.
 fn server_id(metrics: &str) -> Option<u64> {
     let line = metrics
         .lines()
@@ -25,7 +25,7 @@ fn server_id(metrics: &str) -> Option<u64> {
     u64::from_str_radix(id, 16).ok()
 }
 
-/// One question to the health endpoint of this node's etcd.
+/// Probes etcd's `/health` once.
 pub async fn health(config: &Config) -> Result<(), Problem> {
     let answer = plain_get(config.loopback(), METRICS_PORT, "/health", ANSWER).await?;
     match answer.success() {
@@ -35,7 +35,7 @@ pub async fn health(config: &Config) -> Result<(), Problem> {
     }
 }
 
-/// Whether the etcd of this node runs, healthy or not.
+/// Succeeds if this node's etcd responds, even if it is unhealthy.
 pub async fn answers(config: &Config) -> Result<(), Problem> {
     plain_get(config.loopback(), METRICS_PORT, "/metrics", ANSWER)
         .await
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_id_among_the_metrics() {
+    fn reads_the_member_id_from_the_metrics() {
         let text =
             "# TYPE etcd_server_id gauge\netcd_server_id{server_id=\"8e9e05c52164694d\"} 1\n";
         assert_eq!(server_id(text), Some(0x8e9e_05c5_2164_694d));

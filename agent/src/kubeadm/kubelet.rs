@@ -17,14 +17,14 @@ use std::path::Path;
 use std::time::Duration;
 
 pub const UNIT: &str = "kubelet.service";
-/// A link to its client certificate with the key, below its folder `pki`.
+/// The symlink to the kubelet's client certificate and key, in its `pki` directory.
 pub const CURRENT: &str = "kubelet-client-current.pem";
-/// What it does not start without; volumes of pods lie beside.
-const OWN: [&str; 3] = ["config.yaml", "kubeadm-flags.env", "pki"];
-/// The kubelet doubles the time between its tries from 0.8 s to 30 s: after 5 s it waits longer than a start takes.
-const PATIENT_FOR: Duration = Duration::from_secs(5);
+/// The files that the kubelet needs to start. The same directory also holds pod volumes.
+const REQUIRED_FILES: [&str; 3] = ["config.yaml", "kubeadm-flags.env", "pki"];
+/// The kubelet's retry backoff doubles from 0.8 s to 30 s. After 5 s, the next retry takes longer than a restart.
+const RESTART_AFTER: Duration = Duration::from_secs(5);
 
-/// The kubeconfigs of a control plane. Files that are there and whole are kept, as kubeadm keeps them.
+/// Writes the kubeconfigs of a control plane. Valid existing files are kept, as kubeadm keeps them.
 pub async fn kubeconfigs(context: &Context, config: &Config, first: bool) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
     for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
@@ -35,17 +35,17 @@ pub async fn kubeconfigs(context: &Context, config: &Config, first: bool) -> Res
     }
     phase(context, &["kubeconfig", "all"], &config.for_init()).await?;
     if !first {
-        // `kubeadm join` makes none.
+        // `kubeadm join` does not create super-admin.conf.
         files::remove(&layout.kubernetes(SUPER_ADMIN))?;
     }
     for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
         files::flush(&layout.kubernetes(name))?;
     }
-    own_pair(&layout)
+    extract_client_pair(&layout)
 }
 
-/// Moves the pair inside kubelet.conf to where the kubelet rotates it; does nothing once that is done.
-fn own_pair(layout: &Layout<'_>) -> Result<(), Problem> {
+/// Moves the certificate and key embedded in kubelet.conf to the file that the kubelet rotates. Idempotent.
+fn extract_client_pair(layout: &Layout<'_>) -> Result<(), Problem> {
     let file = layout.kubernetes("kubelet.conf");
     let text = files::read_text(&file)?;
     if !text.contains("client-key-data:") {
@@ -59,27 +59,27 @@ fn own_pair(layout: &Layout<'_>) -> Result<(), Problem> {
     let both =
         zeroize::Zeroizing::new(format!("{}{}", pair.certificate_pem, pair.key_pem.as_str()));
     files::write_atomic(&pem, both.as_bytes(), 0o600)?;
-    point(&folder.join(CURRENT), &pem)?;
+    replace_symlink(&folder.join(CURRENT), &pem)?;
     let final_path = format!("{KUBELET}/pki/{CURRENT}");
     files::write_atomic(&file, with_pair_file(&text, &final_path).as_bytes(), 0o600)
 }
 
-/// Makes or moves a symbolic link at once.
-fn point(link: &Path, target: &Path) -> Result<(), Problem> {
+/// Creates or replaces a symlink atomically.
+fn replace_symlink(link: &Path, target: &Path) -> Result<(), Problem> {
     let fresh = link.with_extension("new");
     files::remove(&fresh)?;
     symlink(target, &fresh)
         .and_then(|()| fs::rename(&fresh, link))
         .map_err(|error| {
-            Problem::new("file", format!("cannot make a link: {error}"))
+            Problem::new("file", format!("cannot create a symlink: {error}"))
                 .at(link.display().to_string())
         })
 }
 
-/// Writes the kubelet's settings and starts it, also at the next boot.
+/// Writes the kubelet's configuration, then starts and enables its unit.
 pub async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
-    // A kubelet that finds no such folder looks for it again only every 20 s.
+    // If the directory is missing, the kubelet checks for it again only every 20 s.
     files::make_folder(&layout.manifests(), 0o700)?;
     phase(context, &["kubelet-start"], &config.for_init()).await?;
     flush(&layout)?;
@@ -89,26 +89,26 @@ pub async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
     Ok(())
 }
 
-/// What kubeadm and the kubelet itself have written in its folder.
+/// Syncs the kubelet's configuration and certificates to disk.
 pub fn flush(layout: &Layout<'_>) -> Result<(), Problem> {
-    for file in OWN {
+    for file in REQUIRED_FILES {
         files::flush(&layout.kubelet(file))?;
     }
     Ok(())
 }
 
-/// Starts a kubelet anew that has had no API server for so long that its next tries are far apart: it would see its pods only
-/// half a minute after the API server is there. The pods that run are not touched.
+/// Restarts a kubelet that has backed off because it had no API server. It would otherwise see its pods only half a minute after the
+/// API server returns. Running pods are not affected.
 pub async fn freshen(context: &Context) -> Result<(), Problem> {
     let since = service::property(UNIT, "ActiveEnterTimestampMonotonic").await?;
-    if age(&since, now()?).is_some_and(|age| age < PATIENT_FOR) {
+    if age(&since, now()?).is_some_and(|age| age < RESTART_AFTER) {
         return Ok(());
     }
-    context.say("starting the kubelet anew, as it has waited for its API server for long");
+    context.say("restarting the kubelet to reset its backoff for kube-apiserver");
     service::restart(UNIT).await
 }
 
-/// From systemd's microseconds since boot; nothing for a unit that is not active.
+/// A unit's uptime, from systemd's microseconds since boot. `None` if the unit is not active.
 fn age(since: &str, now: Duration) -> Option<Duration> {
     let since = since.parse().ok().filter(|since| *since > 0)?;
     Some(now.saturating_sub(Duration::from_micros(since)))
@@ -124,7 +124,7 @@ pub async fn stop() -> Result<(), Problem> {
     service::stop(UNIT).await
 }
 
-/// The kubelet as itself, if it has got so far.
+/// The kubelet's API server and client credentials. `None` until kubelet.conf is usable.
 pub fn kubelet_target(layout: &Layout<'_>) -> Option<Target> {
     let kubelet = Kubeconfig::read(&layout.kubernetes("kubelet.conf")).ok()?;
     let (host, port) = kubelet.endpoint()?;
@@ -178,7 +178,7 @@ users:
         let layout = Layout::of(&paths);
         files::write_atomic(&layout.kubernetes("kubelet.conf"), CONF.as_bytes(), 0o600).unwrap();
 
-        own_pair(&layout).unwrap();
+        extract_client_pair(&layout).unwrap();
         let link = layout.kubelet("pki").join(CURRENT);
         assert_eq!(fs::read_to_string(&link).unwrap(), "crt\nkey\n");
         let mode = fs::metadata(&link).unwrap().permissions().mode();
@@ -187,7 +187,7 @@ users:
         assert!(conf.contains("client-key: /var/lib/kubelet/pki/kubelet-client-current.pem"));
         assert!(!conf.contains("a2V5"));
 
-        own_pair(&layout).unwrap();
+        extract_client_pair(&layout).unwrap();
         assert_eq!(fs::read_dir(layout.kubelet("pki")).unwrap().count(), 2);
     }
 }

@@ -9,7 +9,7 @@ pub const KUBELET_FLAGS: [&str; 2] = ["/var/lib/kubelet/kubeadm-flags.env", "/et
 pub const ETCD_DATA: &str = "/var/lib/etcd";
 pub const KUBELET: &str = "/var/lib/kubelet";
 
-/// The kubeconfigs of a control plane, besides the first member's super-admin.conf.
+/// The kubeconfigs of a control plane. The bootstrap node also has super-admin.conf.
 pub const KUBECONFIGS: [&str; 4] = [
     "admin.conf",
     "kubelet.conf",
@@ -27,11 +27,11 @@ pub const STATIC_PODS: [&str; 4] = [
     "kube-controller-manager.yaml",
     "kube-scheduler.yaml",
 ];
-/// What kubeadm writes into the kubelet's directory.
+/// The files that kubeadm writes into the kubelet's directory.
 pub const KUBELET_SETTINGS: [&str; 3] =
     ["config.yaml", "instance-config.yaml", "kubeadm-flags.env"];
 
-/// What every control plane of a cluster shares, below the pki folder.
+/// The files that all control planes of a cluster share, relative to the pki directory.
 pub const SHARED_KEYS: [&str; 8] = [
     "ca.crt",
     "ca.key",
@@ -78,7 +78,7 @@ impl<'a> Layout<'a> {
         self.paths.at(KUBELET).join(file)
     }
 
-    /// Which member the etcd data of this node belongs to.
+    /// The file that records which member this node's etcd data belongs to.
     pub fn member_record(&self) -> PathBuf {
         self.paths.state().join("kubeadm-member.json")
     }

@@ -12,30 +12,30 @@ use std::path::{Path, PathBuf};
 /// Accompanies all advice to run `kubeadm reset`.
 pub const RESET_WARNING: &str = "`kubeadm reset` also deletes your own files in /etc/kubernetes/pki, /etc/kubernetes/manifests and /var/lib/kubelet, so copy them first";
 
-/// Marks this node as the order's cluster's, before anything is written for it.
+/// Records that this node belongs to the order's cluster. Call it before writing any file for that cluster.
 pub fn claim(context: &Context) -> Result<(), Problem> {
     let wanted = context.cluster()?.id.clone();
-    let marks = markers::load(&context.paths)?;
-    decide(&marks.cluster_id, &wanted, &leftovers(context)?)?;
-    if marks.cluster_id != wanted {
+    let recorded = markers::load(&context.paths)?;
+    decide(&recorded.cluster_id, &wanted, &leftovers(context)?)?;
+    if recorded.cluster_id != wanted {
         displace(context, context.node()?.member)?;
-        markers::update(&context.paths, |marks| marks.cluster_id = wanted)?;
+        markers::update(&context.paths, |recorded| recorded.cluster_id = wanted)?;
     }
     Ok(())
 }
 
-/// For orders that only go on with what an earlier one began.
+/// Fails unless an earlier order has claimed this node for the cluster.
 pub fn require(context: &Context) -> Result<(), Problem> {
     let wanted = &context.cluster()?.id;
-    let marks = markers::load(&context.paths)?;
-    if marks.cluster_id == *wanted {
+    let recorded = markers::load(&context.paths)?;
+    if recorded.cluster_id == *wanted {
         return Ok(());
     }
     Err(Problem::new(
         "not-prepared",
         "this node has not been prepared for the cluster",
     )
-    .because("an earlier step is missing, or the node was reset meanwhile"))
+    .because("an earlier step did not run, or the node has been reset since"))
 }
 
 /// Whether a file is at least as new as the node's copy of the cluster CA. An older one cannot have been created for this cluster.
@@ -56,16 +56,16 @@ fn decide(present: &str, wanted: &str, leftovers: &[String]) -> Result<(), Probl
         (false, _) => Err(occupied(format!("this node belongs to cluster {present}"))),
         (true, true) => Ok(()),
         (true, false) => Err(occupied(
-            "this node holds files of a cluster that was not made here".to_owned(),
+            "this node has files from a cluster that quorate did not create".to_owned(),
         )
         .at(leftovers.join(", "))),
     }
 }
 
-/// What tells that a node is, or was, part of a Kubernetes cluster.
+/// The files that show that this node is or was part of a Kubernetes cluster.
 fn leftovers(context: &Context) -> Result<Vec<String>, Problem> {
     let layout = Layout::of(&context.paths);
-    let mut places = vec![
+    let mut candidates = vec![
         layout.pki().join("ca.crt"),
         layout.kubernetes("kubelet.conf"),
         layout.kubernetes(BOOTSTRAP_KUBELET),
@@ -73,13 +73,13 @@ fn leftovers(context: &Context) -> Result<Vec<String>, Problem> {
     ];
     if context.node()?.member {
         let documents = Documents::of(context.cluster()?)?;
-        places.push(context.paths.at(documents.etcd_data()).join("member"));
+        candidates.push(context.paths.at(documents.etcd_data()).join("member"));
     }
-    let found = places.into_iter().filter(|path| path.exists());
+    let found = candidates.into_iter().filter(|path| path.exists());
     Ok(found.map(|path| path.display().to_string()).collect())
 }
 
-/// Renames existing files that have the name of one of kubeadm's, such as another cluster's admin.conf.
+/// Renames existing files that kubeadm would overwrite, such as another cluster's admin.conf.
 fn displace(context: &Context, control_plane: bool) -> Result<(), Problem> {
     for file in written_by_kubeadm(context, control_plane) {
         if file.symlink_metadata().is_err() {
@@ -89,7 +89,7 @@ fn displace(context: &Context, control_plane: bool) -> Result<(), Problem> {
         if kept.symlink_metadata().is_ok() {
             let what = format!("{} and {} both exist", file.display(), kept.display());
             return Err(Problem::new("node-occupied", what)
-                .because("kubeadm writes the first, and quorate would keep it as the second")
+                .because("kubeadm overwrites the first file, and quorate needs the second name for its backup")
                 .next("move one of them away, then apply again"));
         }
         files::rename(&file, &kept)?;
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_one_cluster() {
+    fn a_node_belongs_to_at_most_one_cluster() {
         let left = vec!["/etc/kubernetes/pki/ca.crt".to_owned()];
         for (present, leftovers, expected) in [
             ("", &[][..], None),
@@ -147,7 +147,7 @@ mod tests {
             ("a", &left[..], None),
             ("b", &[], Some("belongs to cluster b")),
             ("b", &left, Some("belongs to cluster b")),
-            ("", &left, Some("not made here")),
+            ("", &left, Some("quorate did not create")),
         ] {
             let problem = decide(present, "a", leftovers).err();
             match expected {

@@ -19,19 +19,19 @@ use std::time::Duration;
 
 /// The kubelet renews its Lease when it starts, and then every 10 s.
 const RENEWED_WITHIN: Duration = Duration::from_secs(60);
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Names of kubeconfigs.
+/// The file names of the kubeconfigs whose components must restart.
 pub type Due = BTreeSet<String>;
 
-/// The file's name, if something reads it at its start only. A user's own copy of that name is read by people.
+/// The file's name, if it is the kubeconfig of a component that reads it only at startup. A user's copy with that name is not.
 pub fn reader_of(file: &Path) -> Option<String> {
     let name = file.file_name()?.to_str()?;
     let read = name == KUBELET_CONF || Component::ALL.iter().any(|it| it.kubeconfig() == name);
     (read && file.parent()?.ends_with("kubernetes")).then(|| name.to_owned())
 }
 
-/// Adds what these files will call for; returns that with what was due before.
+/// Records the restarts that changing these files requires. Returns all pending restarts.
 pub fn record<'a>(
     context: &Context,
     files: impl Iterator<Item = &'a Path>,
@@ -45,7 +45,7 @@ pub fn record<'a>(
     Ok(due)
 }
 
-/// Starts all of it anew, waits until it runs, and forgets it.
+/// Restarts the components, waits until they run, and clears the record.
 pub async fn settle(context: &Context, due: &Due) -> Result<(), Problem> {
     if due.contains(KUBELET_CONF) {
         restart_kubelet(context).await?;
@@ -54,10 +54,10 @@ pub async fn settle(context: &Context, due: &Due) -> Result<(), Problem> {
     files::remove(&place(&context.paths))
 }
 
-/// The same where no API server can tell that it runs: what is begun here the kubelet brings to its end by itself.
+/// Like [`settle`], but does not wait, for when no API server is available. The kubelet completes the restarts.
 pub async fn begin(context: &Context, due: &Due) -> Result<(), Problem> {
     if due.contains(KUBELET_CONF) {
-        context.say("starting the kubelet anew");
+        context.say("restarting the kubelet");
         service::restart(UNIT).await?;
     }
     for component in components(due) {
@@ -72,12 +72,12 @@ fn components(due: &Due) -> Vec<Component> {
     components
 }
 
-/// What an order has left due that was cut short, or that waited for a start in vain; none while all is well.
+/// The restarts left pending by an order that was interrupted or timed out. Normally empty.
 pub fn load(paths: &Paths) -> Result<Due, Problem> {
     let Some(bytes) = files::read_optional(&place(paths))? else {
         return Ok(Due::new());
     };
-    // One that cannot be read is taken for everything: a restart too many does no harm.
+    // If the record is unreadable, restart everything. An extra restart is harmless.
     Ok(serde_json::from_slice(&bytes).unwrap_or_else(|_| {
         let components = Component::ALL.map(Component::kubeconfig);
         let all = components.into_iter().chain([KUBELET_CONF]);
@@ -89,38 +89,38 @@ pub fn place(paths: &Paths) -> PathBuf {
     paths.state().join("restarts-due.json")
 }
 
-/// Pods go on; the node stays Ready, as its controller waits for longer than this takes.
+/// Pods keep running, and the node stays Ready because the restart is shorter than the node controller's grace period.
 pub async fn restart_kubelet(context: &Context) -> Result<(), Problem> {
-    context.say("starting the kubelet anew");
+    context.say("restarting the kubelet");
     service::restart(UNIT).await?;
-    // The earlier process has ended: what is renewed from here on is the new one's.
+    // The old process has exited, so any later Lease renewal comes from the new one.
     let since = Timestamp::now();
     wait::kubelet(context).await?;
     renewed(context, since).await
 }
 
-/// Asked as the kubelet, with its own file, and so through the endpoint.
+/// Waits for a Lease renewal. It uses the kubelet's own kubeconfig, and so tests the endpoint that the kubelet uses.
 async fn renewed(context: &Context, since: Timestamp) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
     let path = nodes::lease_path(&context.node()?.name);
     until(
         context,
-        "the kubelet to reach its API server",
+        "the kubelet to reach kube-apiserver",
         RENEWED_WITHIN,
         async || {
             let target = kubelet_target(&layout).ok_or_else(|| {
-                Problem::new("kubeconfig", "the kubelet's file cannot be used")
+                Problem::new("kubeconfig", "the kubelet's kubeconfig is missing or invalid")
                     .at(layout.kubernetes(KUBELET_CONF).display().to_string())
             })?;
-            let mut connection = Connection::open(&target, ANSWER).await?;
-            let answer = connection.call(Call::get(&path), ANSWER).await?;
+            let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
+            let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;
             let lease: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
             match answer.success() && is_newer(&lease, since) {
                 true => Ok(()),
                 false => Err(Problem::new(
                     "lease-not-renewed",
                     format!(
-                        "the kubelet has not renewed its Lease since; asked for it: {}",
+                        "the kubelet has not renewed its Lease since it restarted (reading the Lease returned HTTP {})",
                         answer.status
                     ),
                 )
@@ -144,7 +144,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_is_due_outlives_a_kill() {
+    fn pending_restarts_are_persisted() {
         let root = tempfile::tempdir().unwrap();
         let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
         assert!(load(&context.paths).unwrap().is_empty());
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_of_the_new_kubelet() {
+    fn only_a_renewal_after_the_restart_counts() {
         let since: Timestamp = "2026-11-21T12:00:00Z".parse().unwrap();
         for (time, newer) in [
             (json!("2026-11-21T12:00:00.000001Z"), true),

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// What the control planes of a cluster share, by path below the pki folder.
+/// The files that all control planes of a cluster share, by path relative to the pki directory.
 pub type Shared = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
 /// Installed last: when it exists, all the other files do.
@@ -35,7 +35,7 @@ pub fn names() -> impl Iterator<Item = String> {
     leaves.chain(SHARED_KEYS.map(str::to_owned))
 }
 
-/// The shared keys of this node, or nothing if it has no authority.
+/// Reads this node's shared keys. `None` if it has no CA key.
 pub fn shared(layout: &Layout<'_>) -> Result<Option<Shared>, Problem> {
     if !layout.pki().join(CA_KEY).exists() {
         return Ok(None);
@@ -48,16 +48,16 @@ pub fn shared(layout: &Layout<'_>) -> Result<Option<Shared>, Problem> {
     Ok(Some(found))
 }
 
-/// From what travelled here: all of the shared keys and nothing else.
+/// Validates the keys that an order carries. They must be exactly the shared keys.
 pub fn received(material: &BTreeMap<String, Vec<u8>>) -> Result<Shared, Problem> {
     let expected = SHARED_KEYS.iter().copied().collect();
     let given: std::collections::BTreeSet<&str> = material.keys().map(String::as_str).collect();
     if given != expected {
         return Err(Problem::new(
             "join-material",
-            "the order does not carry exactly the keys that control planes share",
+            "the order does not contain the expected set of shared control plane keys",
         )
-        .because("coordinator and agent of different versions"));
+        .because("the coordinator and the agent run different versions"));
     }
     Ok(material
         .iter()
@@ -65,7 +65,7 @@ pub fn received(material: &BTreeMap<String, Vec<u8>>) -> Result<Shared, Problem>
         .collect())
 }
 
-/// Makes the node's certificates below the shared authorities, or with new ones, and installs them.
+/// Issues and installs the node's certificates. They are signed by the shared CAs, or by new CAs if there are none.
 pub async fn make(
     context: &Context,
     config: &Config,
@@ -120,7 +120,7 @@ pub fn remove(layout: &Layout<'_>) -> Result<(), Problem> {
     files::remove_tree(&layout.staged_pki())
 }
 
-/// As kubeadm's own: keys are for root alone.
+/// The file modes that kubeadm uses. Only root can read keys.
 fn mode(name: &str) -> u32 {
     if name.ends_with(".crt") { 0o644 } else { 0o600 }
 }
@@ -131,21 +131,16 @@ pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Authority, Problem> {
     let (certificate, key) = (&file("crt"), &file("key"));
     let place = key.display().to_string();
     let Some(bytes) = files::read_optional(key)? else {
-        return Err(Problem::new(
-            "authority-missing",
-            "this node does not hold the authority's key",
-        )
-        .at(place)
-        .because("the node is no control plane, or the authority is kept outside of the cluster"));
+        return Err(
+            Problem::new("authority-missing", "this node does not have the CA key")
+                .at(place)
+                .because("the node is not a control plane, or the cluster uses an external CA"),
+        );
     };
     let text = Zeroizing::new(String::from_utf8(bytes).unwrap_or_default());
     let authority = Authority::load(&files::read_text(certificate)?, &text);
     authority.map(Authority::of_cluster).map_err(|error| {
-        Problem::new(
-            "certificates",
-            format!("cannot sign with the authority: {error}"),
-        )
-        .at(place)
+        Problem::new("certificates", format!("cannot sign with the CA: {error}")).at(place)
     })
 }
 
@@ -173,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_for_root_alone() {
+    fn only_root_can_read_keys() {
         assert_eq!(mode("ca.crt"), 0o644);
         for name in ["ca.key", "sa.pub", "etcd/ca.key"] {
             assert_eq!(mode(name), 0o600);

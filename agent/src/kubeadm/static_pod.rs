@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 const ANNOTATION: &str = "quorate.dev/kubeconfig";
-/// Bytes of the hash that are enough to tell one file from the next.
+/// The number of hash bytes in the annotation, enough to detect a changed file.
 const HASH_BYTES: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,20 +42,20 @@ impl Component {
     }
 }
 
-/// Until pods run that were started for the present kubeconfigs, all at once: a kubelet takes half a minute for one. Those that do are
-/// left alone.
+/// Restarts the components whose kubeconfig has changed, and waits until they are ready. They restart in parallel, because the kubelet
+/// takes half a minute for each.
 pub async fn restart(context: &Context, components: &[Component]) -> Result<(), Problem> {
     let mut begun = Vec::new();
     for component in components {
-        begun.extend(begin(context, *component)?.map(|mark| (*component, mark)));
+        begun.extend(begin(context, *component)?.map(|checksum| (*component, checksum)));
     }
-    for (component, mark) in begun {
-        runs(context, component, &mark).await?;
+    for (component, checksum) in begun {
+        wait_ready(context, component, &checksum).await?;
     }
     Ok(())
 }
 
-/// The mark that its pod will show; none: not a control plane, or not started yet.
+/// Triggers the restart, and returns the annotation value that the new pod will have. `None` if the component has no manifest.
 pub fn begin(context: &Context, component: Component) -> Result<Option<String>, Problem> {
     let layout = Layout::of(&context.paths);
     let manifest = layout
@@ -64,20 +64,27 @@ pub fn begin(context: &Context, component: Component) -> Result<Option<String>, 
     let Some(bytes) = files::read_optional(&manifest)? else {
         return Ok(None);
     };
-    let mark = mark(&files::read(&layout.kubernetes(component.kubeconfig()))?);
-    let marked = marked(&String::from_utf8_lossy(&bytes), &mark).map_err(|reason| {
-        Problem::new("manifest", format!("cannot change a static pod: {reason}"))
-            .at(manifest.display().to_string())
-            .because("it was edited by hand")
+    let checksum = checksum(&files::read(&layout.kubernetes(component.kubeconfig()))?);
+    let annotated = annotated(&String::from_utf8_lossy(&bytes), &checksum).map_err(|reason| {
+        Problem::new(
+            "manifest",
+            format!("cannot update the static pod manifest: {reason}"),
+        )
+        .at(manifest.display().to_string())
+        .because("the manifest was edited by hand")
     })?;
-    if let Some(text) = marked {
-        context.say(format!("starting {} anew", component.name()));
+    if let Some(text) = annotated {
+        context.say(format!("restarting {}", component.name()));
         files::write_like(&manifest, &manifest, text.as_bytes())?;
     }
-    Ok(Some(mark))
+    Ok(Some(checksum))
 }
 
-async fn runs(context: &Context, component: Component, mark: &str) -> Result<(), Problem> {
+async fn wait_ready(
+    context: &Context,
+    component: Component,
+    checksum: &str,
+) -> Result<(), Problem> {
     let node = &context.node()?.name;
     let path = format!(
         "/api/v1/namespaces/kube-system/pods/{}-{node}",
@@ -86,11 +93,11 @@ async fn runs(context: &Context, component: Component, mark: &str) -> Result<(),
     let mut api = Api::new(&context.paths)?;
     until_started(context, component.name(), &[component.name()], async || {
         let pod = api.get(&path).await?.unwrap_or_default();
-        match is_ready(&pod, mark) {
+        match is_ready(&pod, checksum) {
             true => Ok(()),
             false => Err(Problem::new(
                 "static-pod-not-ready",
-                "the pod does not run with its new kubeconfig yet",
+                "the pod is not ready with its new kubeconfig yet",
             )
             .at(&path)),
         }
@@ -98,36 +105,36 @@ async fn runs(context: &Context, component: Component, mark: &str) -> Result<(),
     .await
 }
 
-fn is_ready(pod: &Value, mark: &str) -> bool {
-    objects::is_ready(pod) && pod["metadata"]["annotations"][ANNOTATION] == mark
+fn is_ready(pod: &Value, checksum: &str) -> bool {
+    objects::is_ready(pod) && pod["metadata"]["annotations"][ANNOTATION] == checksum
 }
 
-fn mark(kubeconfig: &[u8]) -> String {
-    // Never to be taken for a number.
+fn checksum(kubeconfig: &[u8]) -> String {
+    // The prefix keeps YAML from parsing the value as a number.
     format!(
         "sha256-{}",
         hex::encode(&Sha256::digest(kubeconfig)[..HASH_BYTES])
     )
 }
 
-/// The manifest with the annotation; `None`: it has it.
-fn marked(manifest: &str, mark: &str) -> Result<Option<String>, String> {
+/// The manifest with the annotation set, or `None` if it is already set.
+fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
     let mut pod: Value = serde_saphyr::from_str(manifest).map_err(|error| error.to_string())?;
     if pod["kind"] != "Pod" || !pod["metadata"].is_object() {
-        return Err("it is no Pod".to_owned());
+        return Err("it is not a Pod".to_owned());
     }
-    if pod["metadata"]["annotations"][ANNOTATION] == mark {
+    if pod["metadata"]["annotations"][ANNOTATION] == checksum {
         return Ok(None);
     }
     if !pod["metadata"]["annotations"].is_object() {
         pod["metadata"]["annotations"] = json!({});
     }
-    pod["metadata"]["annotations"][ANNOTATION] = json!(mark);
+    pod["metadata"]["annotations"][ANNOTATION] = json!(checksum);
     let text = serde_saphyr::to_string(&pod).map_err(|error| error.to_string())?;
     let back: Option<Value> = serde_saphyr::from_str(&text).ok();
     match back == Some(pod) {
         true => Ok(Some(text)),
-        false => Err("it does not survive being written".to_owned()),
+        false => Err("its content changes when it is written as YAML".to_owned()),
     }
 }
 
@@ -156,29 +163,29 @@ status: {}
 
     #[test]
     fn the_annotation_is_all_that_changes() {
-        let text = marked(MANIFEST, "abc").unwrap().unwrap();
+        let text = annotated(MANIFEST, "abc").unwrap().unwrap();
         let mut expected: Value = serde_saphyr::from_str(MANIFEST).unwrap();
         expected["metadata"]["annotations"] = json!({ANNOTATION: "abc"});
         let pod: Value = serde_saphyr::from_str(&text).unwrap();
         assert_eq!(pod, expected);
-        assert_eq!(marked(&text, "abc"), Ok(None));
-        assert!(marked(&text, "def").unwrap().is_some());
+        assert_eq!(annotated(&text, "abc"), Ok(None));
+        assert!(annotated(&text, "def").unwrap().is_some());
         for broken in ["kind: List", "a: [", "kind: Pod"] {
-            assert!(marked(broken, "abc").is_err(), "{broken}");
+            assert!(annotated(broken, "abc").is_err(), "{broken}");
         }
     }
 
     #[test]
-    fn a_pod_of_the_present_kubeconfig() {
-        let pod = |mark: &str, ready: &str| {
-            json!({"metadata": {"annotations": {ANNOTATION: mark}},
+    fn a_pod_is_ready_only_with_the_current_kubeconfig() {
+        let pod = |checksum: &str, ready: &str| {
+            json!({"metadata": {"annotations": {ANNOTATION: checksum}},
                 "status": {"conditions": [{"type": "Ready", "status": ready}]}})
         };
         assert!(is_ready(&pod("abc", "True"), "abc"));
         assert!(!is_ready(&pod("abc", "False"), "abc"));
         assert!(!is_ready(&pod("def", "True"), "abc"));
         assert!(!is_ready(&Value::Null, "abc"));
-        assert_eq!(mark(b"a").len(), 23);
-        assert_ne!(mark(b"a"), mark(b"b"));
+        assert_eq!(checksum(b"a").len(), 23);
+        assert_ne!(checksum(b"a"), checksum(b"b"));
     }
 }

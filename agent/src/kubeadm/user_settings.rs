@@ -22,20 +22,20 @@ impl Documents {
                     "kubeadm-documents",
                     format!("cannot parse a kubeadm document: {error}"),
                 )
-                .at("kubeadm_documents")
-                .next("correct it in the cluster file and apply again")
+                .at("cluster file, kubernetes.configFiles")
+                .next("correct the document, then apply the cluster file again")
             })?;
             documents.extend(parsed);
         }
         Ok(Documents(documents))
     }
 
-    /// The kubelet starts on a machine with swap.
+    /// Whether the kubelet is configured to start on a machine with swap.
     pub fn allow_swap(&self) -> bool {
         self.field("KubeletConfiguration", &["failSwapOn"]) == Some(&Value::Bool(false))
     }
 
-    /// The kubelet starts on a machine with control groups of version 1.
+    /// Whether the kubelet is configured to start on a machine with cgroup v1.
     pub fn allow_cgroup_v1(&self) -> bool {
         self.field("KubeletConfiguration", &["failCgroupV1"]) == Some(&Value::Bool(false))
     }
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn swap_is_allowed_only_when_the_kubelet_is_told_so() {
+    fn swap_is_allowed_only_if_fail_swap_on_is_false() {
         let table = [
             ("", false),
             ("kind: KubeletConfiguration\nfailSwapOn: false\n", true),

@@ -10,24 +10,24 @@ use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// Between two questions: a tenth of what an API server takes to start at best, and cheap to answer.
-const ASK_EVERY: Duration = Duration::from_millis(200);
-/// One answer; an API server that has just started may take its time.
-const ANSWER: Duration = Duration::from_secs(5);
+/// A tenth of the API server's fastest start. The probes are cheap.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// An API server that has just started may respond slowly.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// kubeadm's own limit for control plane components and for the kubelet.
 pub const START_LIMIT: Duration = Duration::from_secs(240);
 
-/// Asks until there is an answer, the limit is over, or the order's time is.
+/// Polls until `probe` succeeds, `limit` has passed, or the order's deadline is reached.
 pub async fn until<T>(
     context: &Context,
     what: &str,
     limit: Duration,
-    mut ask: impl AsyncFnMut() -> Result<T, Problem>,
+    mut probe: impl AsyncFnMut() -> Result<T, Problem>,
 ) -> Result<T, Problem> {
     let limit = limit.min(context.time_left());
     let end = Instant::now() + limit;
     loop {
-        match ask().await {
+        match probe().await {
             Ok(answer) => return Ok(answer),
             Err(problem) if Instant::now() >= end => {
                 let node = context.node().map_or("NODE", |node| &node.name);
@@ -37,7 +37,7 @@ pub async fn until<T>(
                     .because(problem.what)
                     .next(format!("quorate check; quorate logs {node} kubelet")));
             }
-            Err(_) => tokio::time::sleep(ASK_EVERY).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -47,32 +47,33 @@ pub async fn until_started<T>(
     context: &Context,
     what: &str,
     pods: &[&'static str],
-    ask: impl AsyncFnMut() -> Result<T, Problem>,
+    probe: impl AsyncFnMut() -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    crash_loop::guard(context, pods, until(context, what, START_LIMIT, ask)).await
+    crash_loop::guard(context, pods, until(context, what, START_LIMIT, probe)).await
 }
 
-/// Until the API server of this node says that it is ready.
+/// Waits until this node's API server reports that it is ready.
 pub async fn api(context: &Context) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
-    let what = "the API server of this node";
+    let what = "kube-apiserver on this node to become ready";
     until_started(context, what, &[ETCD, API_SERVER], async || {
         let answer = readyz(&target).await?;
         match answer.success() {
             true => Ok(()),
-            false => Err(
-                Problem::new("not-ready", format!("/readyz answers {}", answer.status))
-                    .at(target.url()),
-            ),
+            false => Err(Problem::new(
+                "not-ready",
+                format!("/readyz returned HTTP {}", answer.status),
+            )
+            .at(target.url())),
         }
     })
     .await
 }
 
-/// Until the API server of this node says anything.
+/// Waits until this node's API server responds, even if it is not ready.
 pub async fn answers(context: &Context) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
-    let what = "the API server of this node to answer";
+    let what = "kube-apiserver on this node to respond";
     until_started(context, what, &[ETCD, API_SERVER], async || {
         readyz(&target).await.map(drop)
     })
@@ -80,25 +81,25 @@ pub async fn answers(context: &Context) -> Result<(), Problem> {
 }
 
 async fn readyz(target: &Target) -> Result<Answer, Problem> {
-    let mut connection = Connection::open(target, ANSWER).await?;
-    connection.call(Call::get("/readyz"), ANSWER).await
+    let mut connection = Connection::open(target, REQUEST_TIMEOUT).await?;
+    connection.call(Call::get("/readyz"), REQUEST_TIMEOUT).await
 }
 
-/// Until the kubelet has registered this node.
+/// Waits until the kubelet has registered this node.
 pub async fn registered(context: &Context) -> Result<Value, Problem> {
     let path = node_path(&context.node()?.name);
     let mut api = Api::new(&context.paths)?;
     let what = "the kubelet to register its node";
     until_started(context, what, &[ETCD, API_SERVER], async || {
         let node = api.get(&path).await?;
-        node.ok_or_else(|| Problem::new("not-ready", "there is no such node").at(&path))
+        node.ok_or_else(|| Problem::new("not-ready", "the Node object does not exist").at(&path))
     })
     .await
 }
 
 pub async fn kubelet(context: &Context) -> Result<(), Problem> {
-    until_started(context, "the kubelet", &[], async || {
-        kubelet_health(ANSWER).await
+    until_started(context, "the kubelet to become healthy", &[], async || {
+        kubelet_health(REQUEST_TIMEOUT).await
     })
     .await
 }

@@ -17,10 +17,10 @@ use zeroize::Zeroizing;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// The coordinator has them renewed when a third is left (RenewCertificates); an expired one would stop a healthy cluster.
+/// The coordinator renews certificates when a third of this remains (RenewCertificates). An expired one would stop a healthy cluster.
 pub const LEAF_VALIDITY: Duration = YEAR;
-/// Signed anew when prepared again with less than this left: what would be renewed soon anyway.
-const LEAST_LEFT: Duration = Duration::from_secs(YEAR.as_secs() / 3);
+/// Preparing a node again reissues a certificate with less validity left than this, because it is due for renewal anyway.
+const MIN_REMAINING: Duration = Duration::from_secs(YEAR.as_secs() / 3);
 
 /// Who may read a key.
 #[derive(Clone, Copy)]
@@ -29,12 +29,12 @@ enum KeyReaders {
     Root,
 }
 
-/// What tells the CA of one cluster from another's.
+/// The CA's common name, which identifies its cluster.
 fn common_name(cluster: &ClusterConfig) -> String {
     format!("quorate etcd {}", cluster.id)
 }
 
-/// The CA that is here; `None` before there is one.
+/// Loads this node's copy of the CA. `None` if there is none yet.
 pub fn load(paths: &Paths, cluster: &ClusterConfig) -> Result<Option<Authority>, Problem> {
     let folder = paths.etcd_pki();
     let Some(certificate) = files::read_optional(&folder.join("ca.crt"))? else {
@@ -47,16 +47,16 @@ pub fn load(paths: &Paths, cluster: &ClusterConfig) -> Result<Option<Authority>,
         .map_err(|problem| problem.at(folder.display().to_string()))
 }
 
-/// [`load`] for orders that need one.
+/// Like [`load`], but fails if there is no CA.
 pub fn required(paths: &Paths, cluster: &ClusterConfig) -> Result<Authority, Problem> {
     load(paths, cluster)?.ok_or_else(|| {
         Problem::new(
             "authority-missing",
-            "this node does not hold the cluster's certificate authority",
+            "this node does not have the cluster's CA",
         )
         .at(paths.etcd_pki().display().to_string())
-        .because("an earlier step is missing, or the node was reset meanwhile")
-        .next("plan again: the missing step is then ordered")
+        .because("an earlier step did not run, or the node has been reset since")
+        .next("apply the cluster file again to run the missing step")
     })
 }
 
@@ -74,20 +74,20 @@ pub fn of_cluster(
     }
     Err(Problem::new(
         "authority-of-another-cluster",
-        format!("the certificate authority is {found:?}, not this cluster's"),
+        format!("the CA {found:?} belongs to another cluster"),
     )
     .because("the node was in another cluster and was not reset")
     .next("reset the node, if that cluster no longer needs it"))
 }
 
-/// Makes the CA; call only when [`load`] found none.
+/// Creates the CA. Call it only if [`load`] found none.
 pub fn create(paths: &Paths, cluster: &ClusterConfig) -> Result<(), Problem> {
     let now = SystemTime::now();
     let authority = Authority::create(&common_name(cluster), CA_VALIDITY, now).map_err(unusable)?;
     store(paths, &authority)
 }
 
-/// The key goes first: a certificate on disk means that the CA is whole.
+/// Writes the key first, so that a certificate on disk implies a complete CA.
 pub fn store(paths: &Paths, authority: &Authority) -> Result<(), Problem> {
     let folder = make_folder(paths)?;
     let key = authority.key_pem();
@@ -96,7 +96,7 @@ pub fn store(paths: &Paths, authority: &Authority) -> Result<(), Problem> {
     files::write_atomic(&folder.join("ca.crt"), certificate.as_bytes(), 0o644)
 }
 
-/// Brings the member's and the agent's certificates to what the order asks; good ones stay.
+/// Issues the member's and the agent's certificates as the order specifies. Valid ones are kept.
 pub fn ensure(
     paths: &Paths,
     authority: &Authority,
@@ -136,7 +136,7 @@ fn ensure_pair(
     let pair = Pair::new(make_folder(paths)?, file);
     let (certificate, key) = pair.read()?;
     let now = SystemTime::now();
-    if is_good(&certificate, &key, authority, leaf, now) {
+    if is_current(&certificate, &key, authority, leaf, now) {
         return Ok(());
     }
     let IssuedWithKey { issued, key_pem } = authority.issue(leaf, now).map_err(unusable)?;
@@ -146,7 +146,7 @@ fn ensure_pair(
     })
 }
 
-fn is_good(
+fn is_current(
     certificate: &str,
     key: &str,
     authority: &Authority,
@@ -156,7 +156,8 @@ fn is_good(
     let Some(info) = first_certificate(certificate) else {
         return false;
     };
-    let lasts = info.not_after > now + LEAST_LEFT || info.not_after >= authority.info().not_after;
+    let lasts =
+        info.not_after > now + MIN_REMAINING || info.not_after >= authority.info().not_after;
     lasts
         && info.common_name == leaf.common_name
         && leaf.names.iter().all(|name| info.covers(name))
@@ -164,7 +165,7 @@ fn is_good(
         && signed_by(certificate, authority.cert_pem()).unwrap_or(false)
 }
 
-/// Every name under which a member is called: by its peers, by clients directly and through the cluster's endpoint.
+/// The SANs of a member: every name that peers and clients use, directly or through the cluster endpoint.
 fn names(
     cluster: &ClusterConfig,
     node: &NodeConfig,
@@ -197,7 +198,7 @@ fn make_folder(paths: &Paths) -> Result<std::path::PathBuf, Problem> {
     Ok(folder)
 }
 
-/// A key that etcd reads and root keeps.
+/// Makes a key readable by etcd. Root remains its owner.
 pub fn show_key_to_etcd(key: &Path) -> Result<(), Problem> {
     show_to_etcd(key)?;
     set_permissions(key, Permissions::from_mode(0o640)).map_err(|error| {
@@ -207,7 +208,10 @@ pub fn show_key_to_etcd(key: &Path) -> Result<(), Problem> {
 }
 
 fn unusable(error: PkiError) -> Problem {
-    Problem::new("certificates", format!("cannot make certificates: {error}"))
+    Problem::new(
+        "certificates",
+        format!("cannot issue certificates: {error}"),
+    )
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Checks whose data is in the data directory. etcd uses any data that it finds, and that of another member or cluster corrupts it.
+//! Checks who owns the data in the data directory. etcd uses any data that it finds, and another member's or cluster's data corrupts it.
 
 use super::environment::{self, Identity, Start};
 use super::{data_folder, environment_file, unit};
@@ -17,14 +17,14 @@ use std::path::Path;
 /// The Debian package's user and group.
 const ACCOUNT: &str = "etcd";
 
-/// What to do with the data folder before etcd is started in it.
+/// What to do with the data directory before etcd starts.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Empty, or of this very member.
+    /// The directory is empty, or holds this member's data.
     Use,
-    /// Of a member of this cluster that is no more: its address has been given to the new one, and etcd takes each address once.
+    /// The data belongs to a removed member of this cluster. The new member has its address, and etcd allows each address only once.
     Discard,
-    /// Of another cluster, of a cluster formed here, or of nobody known.
+    /// The data belongs to another cluster, to a cluster bootstrapped on this node, or to an unknown owner.
     Refuse(&'static str),
 }
 
@@ -33,24 +33,28 @@ pub fn decide(has_data: bool, owner: Option<&Identity>, cluster: &str, start: St
         return Decision::Use;
     }
     let Some(owner) = owner else {
-        return Decision::Refuse("the folder holds data that quorate did not put there");
+        return Decision::Refuse(
+            "the etcd data directory contains data that quorate did not create",
+        );
     };
     if owner.cluster != cluster {
-        return Decision::Refuse("the folder holds data of another cluster");
+        return Decision::Refuse("the etcd data directory contains data from another cluster");
     }
     if owner.member == start.identity() {
         return Decision::Use;
     }
     match start {
-        Start::New => Decision::Refuse("this node has joined the cluster before"),
+        Start::New => {
+            Decision::Refuse("this node has etcd data from an earlier join of the cluster")
+        }
         Start::Join(_) if owner.member == Start::New.identity() => {
-            Decision::Refuse("this node has formed the cluster before")
+            Decision::Refuse("this node has etcd data from bootstrapping the cluster")
         }
         Start::Join(_) => Decision::Discard,
     }
 }
 
-/// Brings the data folder to where etcd may be started in it.
+/// Prepares the data directory so that etcd can start in it.
 pub async fn settle(context: &Context, cluster: &str, start: Start) -> Result<(), Problem> {
     let folder = data_folder(&context.paths);
     let owner = files::read_optional(&environment_file(&context.paths))?
@@ -60,7 +64,7 @@ pub async fn settle(context: &Context, cluster: &str, start: Start) -> Result<()
     match decide(has_data, owner.as_ref(), cluster, start) {
         Decision::Use => {}
         Decision::Discard => {
-            context.say("removing the data of this node's earlier membership");
+            context.say("removing the etcd data from this node's earlier membership");
             service::stop(unit::NAME).await?;
             files::remove_tree(&folder.join("member"))?;
         }
@@ -76,32 +80,32 @@ pub async fn settle(context: &Context, cluster: &str, start: Start) -> Result<()
 /// Creates the data directory if it is missing, and lets etcd reach it.
 pub fn make_folder(folder: &Path) -> Result<(), Problem> {
     files::make_folder(folder, 0o700)?;
-    // The package sets etcd's home to mode 0700, but leaves it root's if it existed before, as a mount point does.
+    // The package sets etcd's home to mode 0700, but leaves root as the owner if it already existed, as a mount point does.
     let is_roots = |home: &&Path| home.metadata().is_ok_and(|meta| meta.uid() == 0);
     if let Some(home) = folder.parent().filter(is_roots) {
-        give_to_etcd(home)?;
+        chown_to_etcd(home)?;
     }
-    give_to_etcd(folder)
+    chown_to_etcd(folder)
 }
 
-/// Lets etcd's group read a file or folder that stays root's.
+/// Lets etcd's group read a file or directory. Root remains its owner.
 pub fn show_to_etcd(path: &Path) -> Result<(), Problem> {
     change_owner(path, false)
 }
 
-/// The folder with all in it. etcd's user may write there, and could have put a link to anywhere in it.
+/// Makes etcd the owner of a directory tree. The etcd user can write there, so the tree may contain symlinks to anywhere.
 pub fn give_tree_to_etcd(path: &Path) -> Result<(), Problem> {
-    give_to_etcd(path)?;
+    chown_to_etcd(path)?;
     let Some(owner) = account()? else {
         return Ok(());
     };
     Dir::open(path, OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())
-        .and_then(|folder| give_entries(folder, owner))
-        .map_err(|errno| not_given(path, errno))
+        .and_then(|folder| chown_entries(folder, owner))
+        .map_err(|errno| failed(path, errno))
 }
 
-/// Each by its name in the opened folder, and a link as such: what it leads to is not etcd's.
-fn give_entries(mut folder: Dir, (user, group): (Uid, Gid)) -> Result<(), Errno> {
+/// Changes each entry's owner relative to the open directory, and never follows a symlink.
+fn chown_entries(mut folder: Dir, (user, group): (Uid, Gid)) -> Result<(), Errno> {
     let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let entries = folder.iter();
     let names = entries.map(|entry| entry.map(|it| it.file_name().to_owned()));
@@ -110,11 +114,11 @@ fn give_entries(mut folder: Dir, (user, group): (Uid, Gid)) -> Result<(), Errno>
         if matches!(name.to_bytes(), b"." | b"..") {
             continue;
         }
-        let (name, as_such) = (name.as_c_str(), AtFlags::AT_SYMLINK_NOFOLLOW);
-        fchownat(&folder, name, Some(user), Some(group), as_such)?;
+        let (name, no_follow) = (name.as_c_str(), AtFlags::AT_SYMLINK_NOFOLLOW);
+        fchownat(&folder, name, Some(user), Some(group), no_follow)?;
         match Dir::openat(&folder, name, flags, Mode::empty()) {
-            Ok(below) => give_entries(below, (user, group))?,
-            // A file, or a link.
+            Ok(below) => chown_entries(below, (user, group))?,
+            // The entry is a file or a symlink.
             Err(Errno::ENOTDIR | Errno::ELOOP) => {}
             Err(errno) => return Err(errno),
         }
@@ -122,7 +126,7 @@ fn give_entries(mut folder: Dir, (user, group): (Uid, Gid)) -> Result<(), Errno>
     Ok(())
 }
 
-fn give_to_etcd(path: &Path) -> Result<(), Problem> {
+fn chown_to_etcd(path: &Path) -> Result<(), Problem> {
     change_owner(path, true)
 }
 
@@ -130,15 +134,15 @@ fn change_owner(path: &Path, user_too: bool) -> Result<(), Problem> {
     let Some((user, group)) = account()? else {
         return Ok(());
     };
-    chown(path, user_too.then_some(user), Some(group)).map_err(|errno| not_given(path, errno))
+    chown(path, user_too.then_some(user), Some(group)).map_err(|errno| failed(path, errno))
 }
 
-fn not_given(path: &Path, errno: Errno) -> Problem {
+fn failed(path: &Path, errno: Errno) -> Problem {
     Problem::new("file", format!("cannot change a file's owner: {errno}"))
         .at(path.display().to_string())
 }
 
-/// None: only root can give files away, and orders run as root, so this is a test, whose files stay its own.
+/// The etcd user and group. `None` if not running as root, which happens only in tests. Files then keep their owner.
 fn account() -> Result<Option<(Uid, Gid)>, Problem> {
     if !geteuid().is_root() {
         return Ok(None);
@@ -149,7 +153,7 @@ fn account() -> Result<Option<(Uid, Gid)>, Problem> {
         (Some(user), Some(group)) => Ok(Some((user.uid, group.gid))),
         (None, _) | (_, None) => Err(Problem::new(
             "etcd-not-installed",
-            "this machine has no user and group etcd",
+            "the etcd user or group does not exist on this node",
         )
         .because("the package etcd-server is not installed")
         .next("install etcd-server, or list it among the cluster's packages")),
@@ -163,7 +167,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn what_a_link_leads_to_is_not_given() {
+    fn chown_does_not_follow_symlinks() {
         assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();
         let place = tempfile::tempdir().unwrap();
@@ -175,7 +179,7 @@ mod tests {
         symlink(at("etc"), at("data/member/folder")).unwrap();
         symlink(at("etc/shadow"), at("data/member/file")).unwrap();
         let folder = Dir::open(&at("data"), OFlag::O_DIRECTORY, Mode::empty()).unwrap();
-        give_entries(folder, (nobody.uid, nobody.gid)).unwrap();
+        chown_entries(folder, (nobody.uid, nobody.gid)).unwrap();
         for (name, given) in [
             ("data/member", true),
             ("data/member/snap/db", true),
@@ -188,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn whose_data() {
+    fn existing_data_is_used_discarded_or_refused_by_owner() {
         let of = |cluster: &str, member: &str| {
             Some(Identity {
                 cluster: cluster.into(),

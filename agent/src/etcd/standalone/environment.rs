@@ -9,24 +9,24 @@ use std::net::IpAddr;
 pub const DATA_FOLDER: &str = "/var/lib/etcd/quorate";
 const PKI: &str = "/etc/quorate/etcd/pki";
 const CLIENT_PORT: u16 = crate::etcd::CLIENT_PORT;
-/// Metrics and health, without TLS: where load balancers look.
+/// Serves metrics and health without TLS. Load balancers probe it.
 pub const METRICS_PORT: u16 = crate::etcd::metrics::METRICS_PORT;
 /// The largest database that etcd recommends.
 const QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 /// Revisions older than this are dropped, hourly; otherwise the database only grows.
 const COMPACTION: &str = "8h";
 
-/// How the member comes to its cluster.
+/// How the member enters its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// The first of a new cluster.
+    /// It bootstraps a new cluster.
     New,
-    /// Added to an existing one, with this id.
+    /// It joins an existing cluster with this member ID.
     Join(u64),
 }
 
 impl Start {
-    /// As written into the file.
+    /// The member identity that is written into the file.
     pub fn identity(self) -> String {
         match self {
             Start::New => "first".to_owned(),
@@ -35,7 +35,7 @@ impl Start {
     }
 }
 
-/// What an environment file says about whom it is for.
+/// The cluster and the member that an environment file belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: String,
@@ -93,7 +93,7 @@ pub fn render(
         ("ETCD_AUTO_COMPACTION_MODE", "periodic".to_owned()),
         ("ETCD_AUTO_COMPACTION_RETENTION", COMPACTION.to_owned()),
         ("ETCD_QUOTA_BACKEND_BYTES", QUOTA_BYTES.to_string()),
-        // Otherwise a member that returns calls an election, and all clients wait for it: the default up to etcd 3.4.
+        // Without pre-vote, which is off by default up to etcd 3.4, a returning member forces an election that stalls all clients.
         ("ETCD_PRE_VOTE", "true".to_owned()),
         ("ETCD_HEARTBEAT_INTERVAL", "100".to_owned()),
         ("ETCD_ELECTION_TIMEOUT", "1000".to_owned()),
@@ -101,21 +101,21 @@ pub fn render(
         ("ETCD_LOG_OUTPUTS", "stderr".to_owned()),
     ];
     if cfg!(target_arch = "aarch64") {
-        // etcd 3.4 refuses to start there unless told to.
+        // etcd 3.4 refuses to start on arm64 without this.
         options.push(("ETCD_UNSUPPORTED_ARCH", "arm64".to_owned()));
     }
     let mut text = format!(
         "# Written by quorate-agent; changes are overwritten.\n# cluster {}\n# member {}\n",
-        plain("cluster.id", &cluster.id)?,
+        validated("cluster.id", &cluster.id)?,
         start.identity()
     );
     for (name, value) in &options {
-        text += &format!("{name}={}\n", plain(name, value)?);
+        text += &format!("{name}={}\n", validated(name, value)?);
     }
     Ok(text)
 }
 
-/// Whom a file is for; `None` if it is not one of ours.
+/// Reads the identity from a file. `None` if quorate did not write the file.
 pub fn identity(text: &str) -> Option<Identity> {
     let after = |prefix: &str| {
         text.lines()
@@ -128,8 +128,8 @@ pub fn identity(text: &str) -> Option<Identity> {
     })
 }
 
-/// The same file for a member that has its data: the members it began with are left out. Should the data be lost, etcd then refuses
-/// to start, where it would otherwise come back without what it has promised to the others, and ruin the cluster.
+/// Rewrites the file for a member that has its data, by removing the other initial members. If the data is lost, etcd then refuses
+/// to start. It would otherwise rejoin without the writes that it has acknowledged, and corrupt the cluster.
 pub fn settled(text: &str) -> String {
     let value = |name: &str| {
         text.lines()
@@ -150,13 +150,13 @@ pub fn settled(text: &str) -> String {
     text.lines().map(line).collect()
 }
 
-/// How far a recovery of this member has come, as its file says.
+/// The progress of this member's recovery, according to its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovered {
     No,
-    /// Each start makes a cluster of one from its data.
+    /// Every start forces a new single-member cluster from the data.
     Forced,
-    /// It starts as any member does.
+    /// The member starts normally.
     Done,
 }
 
@@ -174,12 +174,12 @@ pub fn recovered(text: &str, recovery: &str) -> Recovered {
     }
 }
 
-/// The file with which etcd makes a cluster of one from its data, marked with the recovery that asks for it.
+/// Rewrites the file to force a new single-member cluster, and records the recovery's ID in it.
 pub fn forced(text: &str, recovery: &str) -> String {
     format!("{}{FORCE}\n", restored(text, recovery))
 }
 
-/// The file of a member whose data is a cluster of one already, as a snapshot that was put back is.
+/// Rewrites the file for a member whose data already is a single-member cluster, as after a snapshot restore.
 pub fn restored(text: &str, recovery: &str) -> String {
     let kept = unforced(text);
     let kept: String = kept
@@ -201,15 +201,15 @@ fn url(scheme: &str, address: IpAddr, port: u16) -> String {
     format!("{scheme}://{}", std::net::SocketAddr::new(address, port))
 }
 
-/// Values stand unquoted in the file, so that nothing that systemd would interpret may be in them.
-fn plain<'a>(field: &str, value: &'a str) -> Result<&'a str, Problem> {
+/// Rejects characters that systemd would interpret, because values are written unquoted.
+fn validated<'a>(field: &str, value: &'a str) -> Result<&'a str, Problem> {
     let safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:,/=[]".contains(&byte);
     if !value.is_empty() && value.bytes().all(safe) {
         return Ok(value);
     }
     Err(Problem::new(
         "option-invalid",
-        format!("{value:?} cannot be an option of etcd"),
+        format!("{value:?} is not a valid value for an etcd option"),
     )
     .at(field)
     .because("only letters, digits and -_.:,/=[] are allowed")
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joiner_over_ipv6() {
+    fn renders_a_joining_member_with_ipv6() {
         let initial = [
             member("n1", "https://10.0.0.1:2380"),
             member("n2", "https://[2001:db8::2]:2380"),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_member() {
+    fn renders_the_bootstrap_member() {
         let address = "10.0.0.1".parse().unwrap();
         let initial = [member("n1", &peer_url(address))];
         let text = render(&cluster(), &node("n1"), address, Start::New, &initial).unwrap();
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_settled_member_does_not_begin_anew() {
+    fn a_member_with_data_does_not_bootstrap_or_join_again() {
         let address = "10.0.0.2".parse().unwrap();
         let initial = [
             member("n1", "https://10.0.0.1:2380"),
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(identity(&first), identity(&text));
         let done = unforced(&first);
         assert_eq!(recovered(&done, "r1"), Recovered::Done);
-        // A restart or another order does not bring it back, and a later recovery is another one.
+        // A restart or another order does not force it again, and a later recovery has a different ID.
         assert_eq!(recovered(&settled(&done), "r1"), Recovered::Done);
         assert_eq!(recovered(&done, "r2"), Recovered::No);
         let second = forced(&done, "r2");

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 /// A member of a small cluster answers within 100 ms of its start.
 const POLL: Duration = Duration::from_millis(100);
-/// The unit is asked less often: it costs processes.
+/// The unit is polled less often, because each poll starts processes.
 const UNIT_POLL: Duration = Duration::from_secs(1);
-/// One answer of a member on this machine.
+/// The timeout of one call to the local member.
 const CALL_WITHIN: Duration = Duration::from_secs(2);
 
 pub fn client(context: &Context) -> Result<EtcdClient, Problem> {
@@ -21,8 +21,8 @@ pub fn client(context: &Context) -> Result<EtcdClient, Problem> {
     Ok(EtcdClient::new(&access, CALL_WITHIN))
 }
 
-/// Waits until the member answers at all; a learner does too. One that follows a leader is on its way: a large database takes minutes, and
-/// whoever promotes it waits for that.
+/// Waits until the member, which may be a learner, responds or has a leader. Receiving a large database takes minutes, and the
+/// promotion waits for that.
 pub async fn starts(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
     until(context, || async {
         let Err(failure) = client.status().await else {
@@ -45,7 +45,7 @@ pub async fn serves(context: &Context, client: &EtcdClient) -> Result<(), Proble
     .await
 }
 
-/// Waits until the member has a leader, whatever alarms stand.
+/// Waits until the member has a leader, regardless of alarms.
 pub async fn has_leader(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
     until(context, || async {
         let alarms = client.alarms().await;
@@ -54,7 +54,7 @@ pub async fn has_leader(context: &Context, client: &EtcdClient) -> Result<(), Pr
     .await
 }
 
-/// What a load balancer asks.
+/// Probes the health endpoint that load balancers use.
 async fn health_endpoint() -> Result<(), Problem> {
     let answer = plain_get("127.0.0.1", METRICS_PORT, "/health", CALL_WITHIN).await?;
     if answer.success() && is_healthy(&answer.body) {
@@ -62,10 +62,13 @@ async fn health_endpoint() -> Result<(), Problem> {
     }
     Err(Problem::new(
         "etcd-unhealthy",
-        format!("etcd's health endpoint answers {}", answer.status),
+        format!(
+            "etcd is unhealthy (/health returned HTTP {})",
+            answer.status
+        ),
     )
     .at(format!("http://127.0.0.1:{METRICS_PORT}/health"))
-    .because("no leader, or an alarm is raised"))
+    .because("etcd has no leader, or an alarm is active"))
 }
 
 fn is_healthy(body: &[u8]) -> bool {
@@ -77,16 +80,16 @@ async fn until<F>(context: &Context, probe: impl Fn() -> F) -> Result<(), Proble
 where
     F: Future<Output = Result<(), Problem>>,
 {
-    let mut unit_asked = Instant::now();
+    let mut unit_polled = Instant::now();
     loop {
         let Err(problem) = probe().await else {
             return Ok(());
         };
-        if unit_asked.elapsed() >= UNIT_POLL {
+        if unit_polled.elapsed() >= UNIT_POLL {
             if let Some(failure) = unit::failure().await? {
                 return Err(failure);
             }
-            unit_asked = Instant::now();
+            unit_polled = Instant::now();
         }
         if context.time_left() <= POLL {
             return Err(problem);
@@ -100,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn health_of_old_and_new_versions() {
+    fn parses_the_health_response_of_old_and_new_versions() {
         for (body, healthy) in [
             (r#"{"health":"true"}"#, true),
             (r#"{"health":"true","reason":""}"#, true),

@@ -4,7 +4,7 @@ use crate::context::Context;
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 
-/// Marks this node as the order's cluster's, before anything is written for it.
+/// Records that this node belongs to the order's cluster. Call it before writing any file for that cluster.
 pub fn claim(context: &Context) -> Result<(), Problem> {
     let wanted = &context.cluster()?.id;
     let present = markers::load(&context.paths)?.cluster_id;
@@ -18,10 +18,12 @@ pub fn claim(context: &Context) -> Result<(), Problem> {
         )
         .next("remove it from its cluster first; that resets the node"));
     }
-    markers::update(&context.paths, |marks| marks.cluster_id.clone_from(wanted))
+    markers::update(&context.paths, |recorded| {
+        recorded.cluster_id.clone_from(wanted)
+    })
 }
 
-/// For orders that only go on with what an earlier one began.
+/// Fails unless an earlier order has claimed this node for the cluster.
 pub fn require(context: &Context) -> Result<(), Problem> {
     if markers::load(&context.paths)?.cluster_id == context.cluster()?.id {
         return Ok(());
@@ -30,6 +32,6 @@ pub fn require(context: &Context) -> Result<(), Problem> {
         "not-prepared",
         "this node has not been prepared for the cluster",
     )
-    .because("an earlier step is missing, or the node was reset meanwhile")
-    .next("plan again: the missing step is then ordered"))
+    .because("an earlier step did not run, or the node has been reset since")
+    .next("apply the cluster file again to run the missing step"))
 }

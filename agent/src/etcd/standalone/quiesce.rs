@@ -16,49 +16,49 @@ use crate::net::traffic_pause::{Gate, Service};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
-/// Those who are held wait as long, and give up after some seconds. A busy member answers within a fraction of it.
+/// Paused clients wait this long too, and they time out after a few seconds. Even a busy member needs only a fraction of it.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
-/// Between two looks at etcd's numbers: it may first have to read what has arrived, and counts an answer before it writes it.
-const LOOK: Duration = Duration::from_millis(25);
+/// The time between two reads of the metrics. etcd may not have read a request yet, and it counts a response before sending it.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// It is stopped in any case: a removal does not fail of a request that may be lost.
+/// Stops etcd even if the pause fails, because a request that may be lost must not fail a removal.
 pub async fn stop(context: &Context) -> Result<(), Problem> {
-    let gate = match held().await {
+    let gate = match pause_clients().await {
         Ok(gate) => gate,
         Err(problem) => {
-            context.say(format!("a request under way may be lost: {problem}"));
+            context.say(format!("requests in flight may be lost: {problem}"));
             return service::stop(unit::NAME).await;
         }
     };
-    let ending = async {
+    let stopping = async {
         context.say(match all_answered().await {
             Ok(after) => format!("all requests were answered after {} ms", after.as_millis()),
-            Err(problem) => format!("a request under way may be lost: {problem}"),
+            Err(problem) => format!("requests in flight may be lost: {problem}"),
         });
         service::stop(unit::NAME).await
     };
-    let ended = tokio::select! {
-        ended = ending => ended,
+    let stopped = tokio::select! {
+        stopped = stopping => stopped,
         never = gate.keep_holding() => match never {},
     };
     if let Err(problem) = gate.close().await {
-        tracing::warn!(%problem, "the rules of the hold stay, and hold nobody");
+        tracing::warn!(%problem, "cannot remove the traffic pause rules; they no longer block any client");
     }
-    ended
+    stopped
 }
 
-async fn held() -> Result<Gate, Problem> {
+async fn pause_clients() -> Result<Gate, Problem> {
     let gate = Gate::open(CLIENT_PORT, Service::Ends).await?;
     gate.hold().await?;
     Ok(gate)
 }
 
-/// How long it took until none was under way, and none had begun since the look before.
+/// Waits until no request is in flight and none has started since the previous poll. Returns how long that took.
 async fn all_answered() -> Result<Duration, Problem> {
     let since = Instant::now();
     let mut before = None;
     loop {
-        // A busy member may miss one look.
+        // A busy member may miss one poll.
         let now = metrics::requests().await;
         let idle = now.as_ref().ok().filter(|it| it.answered >= it.begun);
         if idle.is_some() && idle == before.as_ref() {
@@ -67,10 +67,11 @@ async fn all_answered() -> Result<Duration, Problem> {
         before = idle.copied();
         if since.elapsed() >= ANSWERED_WITHIN {
             now?;
-            let what = format!("etcd is still at work after {ANSWERED_WITHIN:?}");
-            return Err(Problem::new("etcd-busy", what)
-                .because("a slow disk, or clients on this machine's loopback"));
+            let what = format!("etcd still has requests in flight after {ANSWERED_WITHIN:?}");
+            return Err(Problem::new("etcd-busy", what).because(
+                "the disk is slow, or local clients connect through the loopback address",
+            ));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -7,12 +7,12 @@ use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 
 pub const NAME: &str = "etcd.service";
-/// Of the log, when the unit fails: etcd's own reason is among its last lines.
+/// Log lines quoted when the unit fails. etcd logs the reason in its last lines.
 const LOG_LINES: usize = 8;
 
-/// Without a member's configuration the unit does nothing, also when the package starts it. A joiner reports ready only once it has
-/// caught up, however long that takes. A removed member ends with success and stays down; anything else is started again.
-/// Told to end, etcd gives its clients and the next leader some 20 s. One that has lost its quorum may hang, and loses nothing by a kill.
+/// Without an environment file the unit does nothing, even if the package starts it. A joining member reports ready only once it has
+/// caught up, however long that takes. A removed member exits successfully and stays down; any other exit causes a restart.
+/// On stop, etcd gives its clients and the next leader about 20 s. A member without quorum may hang, and can be killed safely.
 const DROP_IN: &str = "\
 [Unit]
 ConditionPathExists=/etc/quorate/etcd/etcd.env
@@ -33,27 +33,27 @@ RestartSec=1s
 pub async fn place_drop_in(paths: &Paths) -> Result<(), Problem> {
     let file = paths.at("/etc/systemd/system/etcd.service.d/quorate.conf");
     let changed = files::write_if_changed(&file, DROP_IN.as_bytes(), 0o644)?;
-    // Also when an earlier run was killed after it wrote.
+    // Also reload if an earlier run was interrupted after it wrote the file.
     if changed || service::property(NAME, "NeedDaemonReload").await? == "yes" {
         service::daemon_reload().await?;
     }
     Ok(())
 }
 
-/// Starts the unit with these options, and at every boot. Does not wait: see [`super::health`].
+/// Enables and starts the unit with these options. It does not wait; see [`super::health`].
 pub async fn run(paths: &Paths, options: &str) -> Result<(), Problem> {
     let file = environment_file(paths);
     let present = files::read_optional(&file)?.unwrap_or_default();
     let has_data = data_folder(paths).join("member").exists();
-    if !serves(&String::from_utf8_lossy(&present), options, has_data) {
-        // A process of an earlier try runs with other options.
+    if !options_match(&String::from_utf8_lossy(&present), options, has_data) {
+        // A process from an earlier attempt may be running with different options.
         service::stop(NAME).await?;
         files::write_atomic(&file, options.as_bytes(), 0o644)?;
     }
     start(paths).await
 }
 
-/// With the options that are there.
+/// Enables and starts the unit with the existing options.
 pub async fn start(paths: &Paths) -> Result<(), Problem> {
     place_drop_in(paths).await?;
     service::enable(NAME).await?;
@@ -61,19 +61,19 @@ pub async fn start(paths: &Paths) -> Result<(), Problem> {
     service::start_no_wait(NAME).await
 }
 
-/// Once the member has its data, it runs with the settled form of the same options.
+/// Rewrites the options with [`settled`], once the member has its data.
 pub fn settle(paths: &Paths) -> Result<(), Problem> {
     let file = environment_file(paths);
     let text = settled(&files::read_text(&file)?);
     files::write_if_changed(&file, text.as_bytes(), 0o644).map(|_| ())
 }
 
-/// Whether the options in the file are the asked ones already.
-fn serves(present: &str, asked: &str, has_data: bool) -> bool {
-    present == asked || (has_data && settled(present) == settled(asked))
+/// Whether the file already has the requested options.
+fn options_match(present: &str, requested: &str, has_data: bool) -> bool {
+    present == requested || (has_data && settled(present) == settled(requested))
 }
 
-/// A problem if the unit has given up or does not get past its start, with the last lines of its log.
+/// An error with the last log lines, if the unit has failed or keeps restarting.
 pub async fn failure() -> Result<Option<Problem>, Problem> {
     let state = service::active_state(NAME).await?;
     let restarts = service::property(NAME, "NRestarts").await?;
@@ -92,10 +92,10 @@ pub async fn failure() -> Result<Option<Problem>, Problem> {
     ))
 }
 
-/// A few restarts are forgiven: an address that is not up yet at boot, a member that is added a moment later.
+/// A few restarts are tolerated, because an address may not be up yet at boot, or the member may be added a moment later.
 fn has_failed(state: &str, restarts: &str) -> bool {
-    const FORGIVEN: u32 = 3;
-    state == "failed" || restarts.parse().is_ok_and(|count: u32| count > FORGIVEN)
+    const TOLERATED: u32 = 3;
+    state == "failed" || restarts.parse().is_ok_and(|count: u32| count > TOLERATED)
 }
 
 #[cfg(test)]
@@ -103,27 +103,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_are_written_when_they_say_something_new() {
+    fn options_are_rewritten_only_if_they_differ() {
         let text = |members: &str| {
             format!(
                 "ETCD_NAME=n1\nETCD_INITIAL_ADVERTISE_PEER_URLS=u\nETCD_INITIAL_CLUSTER={members}\n"
             )
         };
-        let (asked, own) = (text("n1=u,n2=v"), text("n1=u"));
+        let (requested, own) = (text("n1=u,n2=v"), text("n1=u"));
         for (present, has_data, same) in [
-            (asked.as_str(), false, true),
+            (requested.as_str(), false, true),
             (own.as_str(), true, true),
-            // Without data the members to join are needed.
+            // A member without data needs the list of members to join.
             (own.as_str(), false, false),
             ("", true, false),
             ("ETCD_NAME=n2\n", true, false),
         ] {
-            assert_eq!(serves(present, &asked, has_data), same, "{present:?}");
+            assert_eq!(
+                options_match(present, &requested, has_data),
+                same,
+                "{present:?}"
+            );
         }
     }
 
     #[test]
-    fn failed_or_only_slow() {
+    fn distinguishes_a_failed_unit_from_a_slow_start() {
         for (state, restarts, failed) in [
             ("activating", "0", false),
             ("active", "3", false),

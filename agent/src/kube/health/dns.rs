@@ -1,4 +1,4 @@
-//! Asks the cluster DNS for the `kubernetes` Service, at the address that pods use.
+//! Queries the cluster DNS for the `kubernetes` Service, at the address that pods use.
 
 use super::workload::{Workload, items};
 use crate::kube::api::{Api, cached, escaped};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 
 pub const SERVICE: &str = "/api/v1/namespaces/kube-system/services/kube-dns";
-const ANSWER: Duration = Duration::from_millis(700);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(700);
 /// A datagram may be lost.
 const TRIES: usize = 2;
 const HEADER_BYTES: usize = 12;
@@ -21,7 +21,7 @@ const HEADER_BYTES: usize = 12;
 pub enum Resolution {
     /// The cluster has no `kube-dns` Service.
     NotInstalled,
-    /// With a sentence that says what was resolved.
+    /// Holds a message that says what was resolved.
     Resolved(String),
     /// A DNS pod answers at its own address, but the Service's address does not lead to it from this node, and the cluster has no
     /// kube-proxy. Its replacement may route Service addresses for pods only.
@@ -70,9 +70,9 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
                 None => Resolution::PodOnly(problem),
             }
         }
-        Err(of_pod) => {
-            Resolution::Failed(failed(format!("{cause}; the DNS pod at {pod}: {of_pod}")))
-        }
+        Err(pod_error) => Resolution::Failed(failed(format!(
+            "{cause}; the DNS pod at {pod}: {pod_error}"
+        ))),
     })
 }
 
@@ -122,16 +122,16 @@ async fn query(server: SocketAddr, name: &str) -> io::Result<()> {
         match header[3] & 0x0f {
             0 if answers > 0 => return Ok(()),
             0 => {}
-            2 => return Err(io::Error::other("the answer is SERVFAIL")),
-            3 => return Err(io::Error::other("the answer is NXDOMAIN")),
+            2 => return Err(io::Error::other("the server returned SERVFAIL")),
+            3 => return Err(io::Error::other("the server returned NXDOMAIN")),
             code => {
                 return Err(io::Error::other(format!(
-                    "the answer has error code {code}"
+                    "the server returned error code {code}"
                 )));
             }
         }
     }
-    Err(io::Error::other("the answer has no address"))
+    Err(io::Error::other("the response contains no address"))
 }
 
 /// Returns the header of the response.
@@ -139,7 +139,7 @@ async fn exchange(socket: &UdpSocket, question: &[u8]) -> io::Result<[u8; HEADER
     for _ in 0..TRIES {
         socket.send(question).await?;
         let mut header = [0; HEADER_BYTES];
-        if let Ok(received) = tokio::time::timeout(ANSWER, socket.recv(&mut header)).await
+        if let Ok(received) = tokio::time::timeout(QUERY_TIMEOUT, socket.recv(&mut header)).await
             && received? == HEADER_BYTES
             && header[..2] == question[..2]
         {
@@ -161,7 +161,7 @@ fn question(name: &str, record_type: u8) -> io::Result<Vec<u8>> {
     Ok(packet)
 }
 
-/// Starts a DNS server on the loopback address that answers with this response code, and makes it the cluster's.
+/// Starts a loopback DNS server that returns this response code, and registers it as the cluster DNS.
 #[cfg(test)]
 pub async fn serve(api: &crate::kube::testing::FakeApi, code: u8) {
     use serde_json::json;

@@ -10,7 +10,7 @@ use quorate_proto::v1::{Finding, Problem, Severity};
 
 /// A pod that is not ready this many seconds after its start counts as down.
 const START_SECONDS: i64 = 120;
-/// The names of the findings about a control plane's own controllers, with their static pods.
+/// The finding name and the static pod of each controller on a control plane.
 pub const CONTROLLERS: [(&str, &str); 2] = [
     ("ControllerManager", "kube-controller-manager"),
     ("Scheduler", "kube-scheduler"),
@@ -20,7 +20,7 @@ type Verdict = (Severity, Problem);
 
 /// DNS, kube-proxy and the add-ons.
 pub async fn of_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>, Problem> {
-    let proxy = judge(api, &Workload::kube_proxy()).await?;
+    let proxy = assess(api, &Workload::kube_proxy()).await?;
     let mut findings = vec![
         finding("DNS", of_dns(api, paths).await?),
         finding("KubeProxy", proxy.unwrap_or_else(|| ok(NOT_INSTALLED))),
@@ -84,7 +84,7 @@ async fn of_static_pod(
 }
 
 async fn of_dns(api: &mut Api, paths: &Paths) -> Result<Verdict, Problem> {
-    let pods = judge(api, &Workload::coredns()).await?;
+    let pods = assess(api, &Workload::coredns()).await?;
     let pods = pods.filter(|(severity, _)| *severity != Severity::Ok);
     Ok(match (dns::resolve(api, paths).await?, pods) {
         (Resolution::Failed(_), Some((_, problem))) => {
@@ -98,7 +98,7 @@ async fn of_dns(api: &mut Api, paths: &Paths) -> Result<Verdict, Problem> {
     })
 }
 
-/// Names the missing pod network, where that is why CoreDNS cannot be scheduled.
+/// Reports a missing pod network if that is why CoreDNS cannot be scheduled.
 async fn without_network(api: &mut Api, problem: Problem) -> Result<Problem, Problem> {
     if !problem.cause.contains("cannot be scheduled") {
         return Ok(problem);
@@ -139,11 +139,11 @@ pub fn no_network() -> Problem {
     )
 }
 
-/// The worst of them.
+/// The most severe verdict among the add-ons.
 async fn of_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Problem> {
     let mut worst = ok(format!("{0} of {0} workloads available", addons.len()));
     for addon in addons {
-        let verdict = judge(api, addon).await?.unwrap_or_else(|| {
+        let verdict = assess(api, addon).await?.unwrap_or_else(|| {
             let problem = Problem::new("addon-missing", format!("{addon} does not exist"))
                 .because("it was deleted, or its manifest was rejected")
                 .next("apply its manifest with kubectl, or remove it from kubernetes.addons");
@@ -160,7 +160,7 @@ async fn of_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Proble
 }
 
 /// `None` if the workload does not exist.
-async fn judge(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, Problem> {
+async fn assess(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, Problem> {
     let Some(mut rollout) = workload.rollout(api).await? else {
         return Ok(None);
     };

@@ -28,11 +28,11 @@ pub struct Pod {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
     Ready,
-    /// With the scheduler's message.
+    /// Holds the scheduler's message.
     Unschedulable(String),
     /// Volumes, the sandbox or images are being prepared. Only the pod's events show whether that fails.
     Creating,
-    /// It has been started, and is not ready yet or has only just become ready.
+    /// The pod has started, and is not ready yet or has only just become ready.
     Running {
         ready: bool,
     },
@@ -49,7 +49,7 @@ pub struct Failure {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `restarted`: the container runs again, so the log of the crash is the previous one.
+    /// If `restarted` is set, the container is running again, so the crash is in the previous log.
     Crash {
         container: String,
         restarted: bool,
@@ -62,7 +62,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether it is never part of a normal start. Mounts and sandboxes fail for a moment on a node that has just joined.
+    /// Whether this failure never occurs in a normal start. Mounts and sandboxes fail briefly on a node that has just joined.
     pub fn is_definite(&self) -> bool {
         matches!(self, Kind::Crash { .. } | Kind::Image)
     }
@@ -185,7 +185,7 @@ fn failure(container: &Value, now: Timestamp) -> Option<Failure> {
     })
 }
 
-/// The failure that the newest event of a pod reports. Older warnings have been overcome.
+/// The failure that the newest event of a pod reports. Older warnings no longer apply.
 pub fn failure_in_events(events: &Value) -> Option<Failure> {
     let events = events["items"].as_array()?.iter();
     let newest = events

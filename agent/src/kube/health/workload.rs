@@ -16,7 +16,7 @@ use std::time::Duration;
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 /// The ConfigMap that lists the add-ons' workloads, so that every control plane can report on them.
 const ADDONS: &str = "quorate-addons";
-/// Events are read for this many pods of a workload. More pods than that fail for the same reason.
+/// Events are read for at most this many pods of a workload. The others usually fail for the same reason.
 const PODS_EXPLAINED: usize = 3;
 /// A log comes from the pod's kubelet, which may be unreachable.
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,7 +45,7 @@ impl fmt::Display for Workload {
 pub struct Rollout {
     pub desired: u64,
     pub available: u64,
-    /// Whether every pod that the controller replaces by itself has the newest template.
+    /// Whether every pod that the controller replaces automatically has the newest template.
     pub updated: bool,
     /// The controller's reason for not creating pods, such as a quota or a missing service account.
     pub message: String,
@@ -95,7 +95,7 @@ impl Workload {
         format!("/apis/apps/v1/namespaces/{namespace}/{resource}/{name}")
     }
 
-    /// Without its pods. `None` if the workload does not exist.
+    /// Reads the rollout status, without the pods. `None` if the workload does not exist.
     pub async fn rollout(&self, api: &mut Api) -> Result<Option<Rollout>, Problem> {
         let object = api.get(&self.path()).await?;
         Ok(object.map(|object| Rollout::read(self.kind, &object)))
@@ -148,7 +148,7 @@ impl Rollout {
         self.updated && self.available >= self.desired && self.pods.iter().all(is_settled)
     }
 
-    /// Why the workload is not complete. A failing pod comes before one that is only slow.
+    /// Explains why the rollout is incomplete. A failing pod takes precedence over a slow one.
     pub async fn problem(&self, api: &mut Api, workload: &Workload) -> Problem {
         let failing = self.pods.iter().find_map(|pod| Some((pod, pod.failure()?)));
         if let Some((pod, failure)) = failing {
@@ -303,7 +303,8 @@ pub async fn record_addons(api: &mut Api, workloads: &[Workload]) -> Result<(), 
         Some(_) => api.merge(&path, &object).await?,
         None => api.create(CONFIG_MAPS, &object).await?,
     };
-    let conflict = || Problem::new("api-refused", "the ConfigMap was changed meanwhile").at(&path);
+    let conflict =
+        || Problem::new("api-refused", "the ConfigMap was modified concurrently").at(&path);
     written.map(drop).ok_or_else(conflict)
 }
 

@@ -1,4 +1,4 @@
-//! Kubeconfigs as kubeadm and people write them.
+//! Tests reading and editing kubeconfigs, both generated and hand-written.
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn reads_the_current_context() {
 }
 
 #[test]
-fn never_quotes_what_it_cannot_read() {
+fn errors_never_quote_the_file() {
     for broken in [
         "client-key-data: c2VjcmV0",
         "users: {client-key-data: c2VjcmV0",
@@ -104,7 +104,7 @@ fn changes_the_current_contexts_server_only() {
     assert!(with_endpoint("users: []", "https://lb:6443").is_err());
 }
 
-fn filed_away() -> String {
+fn with_external_pair() -> String {
     with_pair_file(FILE, "/nonexistent/p.pem")
 }
 
@@ -120,7 +120,7 @@ fn replaces_server_and_pair() {
         ("new crt", "new key")
     );
     assert_eq!(config.server, "https://10.0.0.1:6443");
-    assert!(with_pair(&filed_away(), "a", "b").is_err());
+    assert!(with_pair(&with_external_pair(), "a", "b").is_err());
     let filed = with_pair_file(FILE, "/p.pem");
     assert!(filed.ends_with("    client-certificate: /p.pem\n    client-key: /p.pem\n"));
     assert_eq!(filed.lines().count(), FILE.lines().count());

@@ -1,4 +1,4 @@
-//! kube-public/cluster-info: what a joining worker reads and checks by a signature that the controller manager makes of its text.
+//! Reads and patches kube-public/cluster-info. A joining worker verifies it by a signature that the controller manager adds.
 
 use super::{patch, text, unusable};
 use crate::json::array;
@@ -26,15 +26,18 @@ pub fn endpoint(object: &Value) -> Option<(String, u16)> {
     split_url(&server(object).ok()?)
 }
 
-/// The patch to another server, without any signature: one of the earlier text would make joins fail for good, while a missing one
-/// only makes them wait.
+/// A patch that sets the server and removes all signatures. A stale signature would make a join fail permanently, while a missing one
+/// only makes it wait.
 pub fn change(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     if server(object)? == wanted {
         return Ok(None);
     }
     let changed = with_server(text(object, KEY).unwrap_or_default(), wanted);
     if servers(&changed) != [wanted] {
-        return Err(unusable(PATH, "its server stands in no line of its own"));
+        return Err(unusable(
+            PATH,
+            "the server field is not on a line of its own",
+        ));
     }
     let mut data = Map::new();
     data.insert(KEY.to_owned(), changed.into());
@@ -44,7 +47,7 @@ pub fn change(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     Ok(Some(patch(object, Value::Object(data))))
 }
 
-/// Ids of the tokens whose signature is there.
+/// The IDs of the tokens that have signed the ConfigMap.
 pub fn signed(object: &Value) -> Vec<String> {
     let keys = object["data"].as_object().into_iter().flatten();
     keys.filter_map(|(key, _)| key.strip_prefix(SIGNATURE))
@@ -79,7 +82,7 @@ users: null
 ";
 
     #[test]
-    fn signatures_go_with_the_text_that_they_are_of() {
+    fn changing_the_server_removes_the_signatures() {
         let object = json!({"metadata": {"resourceVersion": "9"}, "data": {
             KEY: TEXT, "jws-kubeconfig-aaaaaa": "x", "jws-kubeconfig-bbbbbb": "y", "other": "z",
         }});
@@ -99,7 +102,7 @@ users: null
     }
 
     #[test]
-    fn what_is_not_kubeadms_is_refused() {
+    fn a_malformed_config_map_is_rejected() {
         let two = TEXT.replace(
             "contexts: null",
             "- cluster: {server: \"https://b:1\"}\n  name: b\ncontexts: null",

@@ -5,7 +5,7 @@ use crate::kube::endpoint;
 use quorate_proto::v1::{Carrier, CarrierKind};
 use serde_json::Value;
 
-/// Where the known ones keep it. Most are absent in any one cluster.
+/// The objects in which known plugins store the address. Most do not exist in any one cluster.
 pub const PATHS: [&str; 4] = [
     "/api/v1/namespaces/kube-system/configmaps/cilium-config",
     "/apis/apps/v1/namespaces/kube-system/daemonsets/cilium",
@@ -22,10 +22,10 @@ const PORTS: [&str; 3] = [
     "k8sServicePort",
     "k8s-service-port",
 ];
-/// A setting without a port means the API server's usual one.
+/// The default for a setting without a port.
 const PORT: u16 = 6443;
 
-/// What of an object of [`PATHS`] names an API server.
+/// The API server address in an object from [`PATHS`], if it has one.
 pub fn find(path: &str, object: &Value) -> Option<Carrier> {
     let settings = settings(object);
     let value = |keys: [&str; 3]| {
@@ -71,7 +71,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn known_settings() {
+    fn finds_the_address_in_cilium_and_calico_settings() {
         let daemon_set = json!({"spec": {"template": {"spec": {"containers": [{"env": [
             {"name": "K8S_NODE_NAME", "valueFrom": {}},
             {"name": "KUBERNETES_SERVICE_HOST", "value": "lb.example"},

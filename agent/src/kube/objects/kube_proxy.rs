@@ -1,4 +1,4 @@
-//! kube-system/kube-proxy: its ConfigMap, its DaemonSet, and which pods were started for which endpoint.
+//! Reads and patches kube-proxy's ConfigMap and DaemonSet, and finds the endpoint that each of its pods was started with.
 
 use super::{is_ready, patch, text, unusable};
 use crate::json::array;
@@ -11,19 +11,19 @@ use std::collections::BTreeMap;
 pub const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/kube-proxy";
 pub const DAEMON_SET: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
 pub const PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-app%3Dkube-proxy";
-/// On the pod's template and so on each pod: the endpoint that it was started for.
+/// An annotation on the pod template, and so on each pod, that holds the endpoint that the pod was started with.
 pub const ANNOTATION: &str = "quorate.dev/endpoint";
-/// What kOps, EKS and GKE give it.
+/// The request that kOps, EKS and GKE set for kube-proxy.
 const CPU_REQUEST: &str = "100m";
 const KEY: &str = "kubeconfig.conf";
-/// kubeadm's mark of a configuration that it made itself and may make anew at an upgrade.
+/// kubeadm sets this annotation on a configuration that it generated and may regenerate during an upgrade.
 const HASH: &str = "kubeadm.kubernetes.io/component-config.hash";
 
 pub fn endpoint(object: &Value) -> Option<(String, u16)> {
     split_url(&current_server(text(object, KEY)?).ok()?)
 }
 
-/// The patch to another server. kubeadm's mark follows where it was right: one that was not says that a person has edited the rest.
+/// A patch that sets the server. kubeadm's hash is updated only if it matched, because a mismatch records a manual edit.
 pub fn change(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     let text = text(object, KEY).ok_or_else(|| unusable(PATH, format!("it has no {KEY}")))?;
     let changed = with_endpoint(text, wanted).map_err(|reason| unusable(PATH, reason))?;
@@ -39,10 +39,10 @@ pub fn change(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     Ok(Some(patch))
 }
 
-/// As kubeadm computes it: all values, in the order of their keys.
+/// Hashes all values in key order, as kubeadm does.
 fn hash(object: &Value) -> String {
     let mut sum = Sha256::new();
-    // A BTreeMap below serde_json's map: sorted by key.
+    // serde_json's map is a BTreeMap, so it is sorted by key.
     for value in object["data"]
         .as_object()
         .into_iter()
@@ -53,7 +53,7 @@ fn hash(object: &Value) -> String {
     format!("sha256:{}", hex::encode(sum.finalize()))
 }
 
-/// What a pod's template says it is started for.
+/// The endpoint annotation of the pod template.
 pub fn template(daemon_set: &Value) -> &str {
     annotation(&daemon_set["spec"]["template"])
 }
@@ -62,8 +62,8 @@ pub fn template_patch(endpoint: &str) -> Value {
     json!({"spec": {"template": {"metadata": {"annotations": {ANNOTATION: endpoint}}}}})
 }
 
-/// kubeadm asks for no processor time, so kube-proxy gets what everybody else leaves: on a busy node it takes seconds to start, and to
-/// learn that an API server has gone. None: somebody has said what it is to get.
+/// A patch that sets a CPU request, or `None` if resources are already set. kubeadm sets no request, so on a busy node kube-proxy takes
+/// seconds to start and to notice that an API server is gone.
 pub fn request_patch(daemon_set: &Value) -> Option<Value> {
     let mut containers = daemon_set["spec"]["template"]["spec"]["containers"].clone();
     let container = containers.get_mut(0)?.as_object_mut()?;
@@ -80,7 +80,7 @@ pub fn request_patch(daemon_set: &Value) -> Option<Value> {
     Some(json!({"spec": {"template": {"spec": {"containers": containers}}}}))
 }
 
-/// One pod, as far as a restart needs to know it.
+/// The fields of a pod that a restart depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
     pub name: String,
@@ -103,7 +103,7 @@ pub fn pods(list: &Value) -> Vec<Pod> {
         .collect()
 }
 
-/// Node -> what its ready pod was started for. A pod that ends serves no longer.
+/// Maps each node to the endpoint of its ready pod. Terminating pods are ignored.
 pub fn ready_by_node(pods: &[Pod]) -> BTreeMap<String, String> {
     pods.iter()
         .filter(|pod| pod.ready && !pod.ending && !pod.node.is_empty())
@@ -145,15 +145,15 @@ users:
     tokenFile: /var/run/secrets/kubernetes.io/serviceaccount/token
 ";
 
-    fn object(mark: &str) -> Value {
+    fn object(value: &str) -> Value {
         json!({
-            "metadata": {"resourceVersion": "3", "annotations": {HASH: mark}},
+            "metadata": {"resourceVersion": "3", "annotations": {HASH: value}},
             "data": {"kubeconfig.conf": CONF, "config.conf": "mode: nftables\n"},
         })
     }
 
     #[test]
-    fn it_gets_a_share_of_the_processor_unless_it_has_one() {
+    fn a_cpu_request_is_added_unless_resources_are_set() {
         let with = |resources: Value| {
             let container = json!({"name": "kube-proxy", "image": "i", "resources": resources});
             json!({"spec": {"template": {"spec": {"containers": [container]}}}})
@@ -169,7 +169,7 @@ users:
     }
 
     #[test]
-    fn only_the_server_changes_and_kubeadms_mark_with_it() {
+    fn only_the_server_and_kubeadms_hash_change() {
         let right = hash(&object(""));
         let by_hand = Sha256::digest(format!("mode: nftables\n{CONF}"));
         assert_eq!(right, format!("sha256:{}", hex::encode(by_hand)));
@@ -192,10 +192,10 @@ users:
     }
 
     #[test]
-    fn pods_by_node() {
-        let pod = |name: &str, node: &str, mark: Option<&str>, ready: &str, ending: bool| {
+    fn lists_ready_pods_by_node() {
+        let pod = |name: &str, node: &str, value: Option<&str>, ready: &str, ending: bool| {
             json!({
-                "metadata": {"name": name, "annotations": mark.map(|it| json!({ANNOTATION: it})),
+                "metadata": {"name": name, "annotations": value.map(|it| json!({ANNOTATION: it})),
                     "deletionTimestamp": ending.then_some("2026-11-21T00:00:00Z")},
                 "spec": {"nodeName": node},
                 "status": {"conditions": [{"type": "Ready", "status": ready}]},

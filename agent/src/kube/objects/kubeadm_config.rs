@@ -1,4 +1,4 @@
-//! kube-system/kubeadm-config: what kubeadm's join, upgrade and renewal read.
+//! Reads and patches kube-system/kubeadm-config, which kubeadm uses for joins, upgrades and certificate renewal.
 
 use super::{patch, text, unusable};
 use crate::json::array;
@@ -26,7 +26,7 @@ pub fn read(object: &Value) -> Result<View, Problem> {
     })
 }
 
-/// The patch to this endpoint and these names; `None`: it has them. Without an endpoint that stays as it is.
+/// A patch that sets the endpoint, if one is given, and adds and drops certificate SANs. `None` if nothing would change.
 pub fn change(
     object: &Value,
     endpoint: Option<&str>,
@@ -50,15 +50,18 @@ pub fn change(
     }
     let yaml = serde_saphyr::to_string(&configuration)
         .map_err(|error| unusable(PATH, error.to_string()))?;
-    // What kubeadm will read is what was meant.
+    // Verify that kubeadm will read back the intended configuration.
     let back: Option<Value> = serde_saphyr::from_str(&yaml).ok();
     if back.as_ref() != Some(&configuration) {
-        return Err(unusable(PATH, "it does not survive being written"));
+        return Err(unusable(
+            PATH,
+            "its content changes when it is written as YAML",
+        ));
     }
     Ok(Some(patch(object, json!({KEY: yaml}))))
 }
 
-/// Present names, then the missing ones, without those to drop. The same name in another spelling is the same.
+/// The present names followed by the added ones, without those in `drop`. Different spellings of a name count as one.
 fn union(present: &[String], add: &[String], drop: &[String]) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for name in present.iter().chain(add) {
@@ -73,7 +76,7 @@ fn contains(names: &[String], name: &str) -> bool {
     names.iter().any(|it| key(it) == key(name))
 }
 
-/// What kubeadm takes and [`Name`] does not, such as a wildcard, compares by its letters.
+/// A name that kubeadm accepts but [`Name`] does not, such as a wildcard, is compared as lowercase text.
 fn key(name: &str) -> Result<Name, String> {
     Name::parse(name).map_err(|_| name.to_ascii_lowercase())
 }
@@ -155,9 +158,9 @@ networking:
         assert_eq!(view.endpoint, "lb.example:6443");
     }
 
-    /// Some would be a list in YAML, others a map.
+    /// Unquoted, some IPv6 addresses would parse as a YAML list or map.
     #[test]
-    fn ipv6_stays_a_text() {
+    fn ipv6_addresses_stay_strings() {
         let (endpoint, names) = ("[fd00::50]:6443", strings(&["fd00::50", "::5"]));
         let bare = object("kind: ClusterConfiguration\n");
         let patch = change(&bare, Some(endpoint), &names, &[]).unwrap().unwrap();
@@ -175,7 +178,7 @@ networking:
     }
 
     #[test]
-    fn what_is_not_kubeadms_is_refused() {
+    fn a_malformed_config_map_is_rejected() {
         for object in [json!({}), object("- a"), object("a: [")] {
             assert_eq!(read(&object).unwrap_err().code, "cluster-object");
         }

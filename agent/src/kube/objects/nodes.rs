@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 const KEY: &str = "node.kubernetes.io/out-of-service";
 const EFFECT: &str = "NoExecute";
-/// What Kubernetes' documentation puts there; it has no meaning of its own.
+/// The value from the Kubernetes documentation. It has no effect.
 const VALUE: &str = "nodeshutdown";
-/// Remembers on the Node itself that the taint is ours: one that somebody else has set stays.
+/// A Node annotation that records that quorate set the taint. A taint that someone else set is never removed.
 pub const OURS: &str = "quorate.dev/out-of-service";
 
 pub fn node_path(name: &str) -> String {
@@ -26,7 +26,7 @@ pub fn pods_path(name: &str) -> String {
     format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")
 }
 
-/// None: there is no such Node, or its kubelet has never said anything.
+/// Returns `None` if the Node does not exist or its kubelet has never sent a heartbeat.
 pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem> {
     let Some(lease_unix_us) = renewed(api, name).await? else {
         return Ok(None);
@@ -49,8 +49,8 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
     }))
 }
 
-/// When its kubelet last renewed its lease, in microseconds since 1970. It makes that ten seconds after its first start: whoever dies
-/// before has none, and the status that it wrote counts.
+/// The time of the kubelet's last Lease renewal, in Unix microseconds. The kubelet creates the Lease ten seconds after its first start,
+/// so the heartbeat in the Node's status is used for a node that fails earlier.
 pub async fn renewed(api: &mut Api, name: &str) -> Result<Option<i64>, Problem> {
     let lease = api.get(&lease_path(name)).await?;
     match lease.as_ref().and_then(renewed_us) {
@@ -68,24 +68,24 @@ fn renewed_us(lease: &Value) -> Option<i64> {
     Some(time.as_microsecond())
 }
 
-/// When its kubelet last wrote its status.
+/// The time of the kubelet's last status update.
 fn status_us(node: &Value) -> Option<i64> {
     let time = super::condition(&node["status"], "Ready")["lastHeartbeatTime"].as_str()?;
     Some(time.parse::<Timestamp>().ok()?.as_microsecond())
 }
 
 pub fn is_tainted(node: &Value) -> bool {
-    taints(node).iter().any(is_it)
+    taints(node).iter().any(is_out_of_service)
 }
 
-/// Pods that are to go, and those that nobody has ended by force yet.
+/// Counts the terminating pods, and the pods that still have to be force-deleted.
 fn counts(list: &Value) -> (u32, u32) {
     let pods = array(&list["items"]).iter();
-    let going = pods.filter(|pod| pod["metadata"]["deletionTimestamp"].is_string());
+    let terminating = pods.filter(|pod| pod["metadata"]["deletionTimestamp"].is_string());
     let to_free = pods::to_free(list, &out_of_service());
     let to_free = to_free.iter().filter(|pod| !pods::is_forced(pod));
     let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
-    (count(going.count()), count(to_free.count()))
+    (count(terminating.count()), count(to_free.count()))
 }
 
 fn taints(node: &Value) -> Vec<Value> {
@@ -96,27 +96,27 @@ pub fn out_of_service() -> Value {
     json!({"key": KEY, "value": VALUE, "effect": EFFECT})
 }
 
-fn is_it(taint: &Value) -> bool {
+fn is_out_of_service(taint: &Value) -> bool {
     taint["key"] == KEY && taint["effect"] == EFFECT
 }
 
-/// A merge patch that sets the taint, or nothing if it is there. Refused if the object has changed since it was read.
+/// A merge patch that sets the taint, or `None` if it is set. The patch fails if the Node has changed since it was read.
 pub fn taint(node: &Value) -> Option<Value> {
     let mut taints = taints(node);
-    if taints.iter().any(is_it) {
+    if taints.iter().any(is_out_of_service) {
         return None;
     }
     taints.push(out_of_service());
     Some(patch(node, &taints, json!("true")))
 }
 
-/// A merge patch that takes off what was set here, or nothing if that is gone.
+/// A merge patch that removes the taint, or `None` if quorate did not set it.
 pub fn untaint(node: &Value) -> Option<Value> {
     if node["metadata"]["annotations"][OURS].is_null() {
         return None;
     }
     let mut taints = taints(node);
-    taints.retain(|taint| !is_it(taint));
+    taints.retain(|taint| !is_out_of_service(taint));
     Some(patch(node, &taints, Value::Null))
 }
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_the_api_server_answers() {
+    fn reads_heartbeats_readiness_and_pod_counts() {
         for (text, expected) in [
             ("1970-01-01T00:00:01.000002Z", Some(1_000_002)),
             ("yesterday", None),
@@ -147,8 +147,8 @@ mod tests {
         let node = |status: &str| json!({"status": {"conditions": [{"type": "DiskPressure", "status": "True"}, {"type": "Ready", "status": status}]}});
         assert!(is_ready(&node("True")) && !is_ready(&node("Unknown")));
         assert_eq!(status_us(&node("True")), None);
-        let told = json!({"status": {"conditions": [{"type": "Ready", "lastHeartbeatTime": "1970-01-01T00:00:01Z"}]}});
-        assert_eq!(status_us(&told), Some(1_000_000));
+        let reported = json!({"status": {"conditions": [{"type": "Ready", "lastHeartbeatTime": "1970-01-01T00:00:01Z"}]}});
+        assert_eq!(status_us(&reported), Some(1_000_000));
         let pods = json!({"items": [
             {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30}},
             {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}},

@@ -1,9 +1,9 @@
-//! Pods of a node that is out of service: which of them have to go, and what is written on them before (pure).
+//! Selects the pods to force-delete from an out-of-service node, and builds the requests for that. Pure.
 
 use crate::json::array;
 use serde_json::{Value, json};
 
-/// Why a pod ended, as Kubernetes' own garbage collector says it of pods on nodes that are out of service.
+/// The condition that Kubernetes' pod garbage collector sets on the pods of an out-of-service node.
 const DISRUPTION: &str = "DisruptionTarget";
 const REASON: &str = "DeletionByQuorate";
 const MESSAGE: &str = "its node is dead and was declared out of service";
@@ -14,28 +14,28 @@ pub fn path(pod: &Value) -> Option<String> {
     Some(format!("/api/v1/namespaces/{namespace}/pods/{name}"))
 }
 
-/// Those that do not tolerate the taint, and those that were to go anyway: nobody else would end them before the node is back.
+/// The pods that do not tolerate the taint, and the terminating ones, which would otherwise remain until the node returns.
 pub fn to_free<'a>(pods: &'a Value, taint: &Value) -> Vec<&'a Value> {
     let pods = array(&pods["items"]).iter();
     pods.filter(|pod| {
-        let going = pod["metadata"]["deletionTimestamp"].is_string();
-        !is_static(pod) && (going || !tolerates(pod, taint))
+        let terminating = pod["metadata"]["deletionTimestamp"].is_string();
+        !is_static(pod) && (terminating || !tolerates(pod, taint))
     })
     .collect()
 }
 
-/// A mirror of what the node's kubelet runs from files: deleting it ends nothing.
+/// Whether this is the mirror pod of a static pod. Deleting it stops nothing.
 fn is_static(pod: &Value) -> bool {
     pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string()
 }
 
-/// All is done that can be: what still holds it are finalizers.
+/// Whether the pod has been force-deleted, so that only finalizers keep it.
 pub fn is_forced(pod: &Value) -> bool {
     pod["metadata"]["deletionTimestamp"].is_string()
         && pod["metadata"]["deletionGracePeriodSeconds"] == 0
 }
 
-/// Kubernetes' own rule. With a time limit it is Kubernetes that counts.
+/// Matches tolerations as Kubernetes does. `tolerationSeconds` is left to Kubernetes to enforce.
 fn tolerates(pod: &Value, taint: &Value) -> bool {
     let tolerations = pod["spec"]["tolerations"].as_array();
     let text = |it: &Value, field: &str| it[field].as_str().unwrap_or_default().to_owned();
@@ -48,7 +48,7 @@ fn tolerates(pod: &Value, taint: &Value) -> bool {
     })
 }
 
-/// A patch of the status that says that it failed, so that jobs count it and nobody takes it for running; nothing if it has ended.
+/// A status patch that marks the pod as failed, so that Jobs count it and it no longer appears to run. `None` if it has finished.
 pub fn failed(pod: &Value, now: &str) -> Option<Value> {
     if matches!(
         pod["status"]["phase"].as_str(),
@@ -67,7 +67,7 @@ pub fn failed(pod: &Value, now: &str) -> Option<Value> {
     }))
 }
 
-/// At once, and this pod only: one of the same name that was made since stays.
+/// Options that delete this pod immediately. The UID precondition protects a newer pod with the same name.
 pub fn deletion(pod: &Value) -> Value {
     json!({
         "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0,
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn which_pods_go() {
+    fn selects_terminating_pods_and_pods_without_a_toleration() {
         let taint = json!({"key": "k", "value": "v", "effect": "NoExecute"});
         let rows = [
             (json!({}), true),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_before_it_goes() {
+    fn a_pod_is_marked_failed_and_deleted_by_uid() {
         let pod = json!({"metadata": {"uid": "u"}, "status": {"phase": "Running", "conditions": [{"type": "Ready"}]}});
         let patch = failed(&pod, "now").unwrap();
         assert_eq!(patch["status"]["phase"], "Failed");

@@ -4,12 +4,12 @@ use crate::json::array;
 use serde_json::Value;
 
 pub const PATH: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-/// The list of those for kubelets' serving certificates.
+/// Lists only the requests for kubelet serving certificates.
 pub const LIST: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests?fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
 const SIGNER: &str = "kubernetes.io/kubelet-serving";
 const USER: &str = "system:node:";
 
-/// Requests that nobody has decided on.
+/// The requests that have not been approved, denied or issued, and have not failed.
 pub fn pending(list: &Value) -> Vec<&Value> {
     let items = array(&list["items"]).iter();
     items
@@ -18,12 +18,12 @@ pub fn pending(list: &Value) -> Vec<&Value> {
         .collect()
 }
 
-/// The node whose kubelet asks, by the name under which it has logged in.
+/// The requesting node, according to the authenticated user name.
 pub fn node(request: &Value) -> Option<&str> {
     request["spec"]["username"].as_str()?.strip_prefix(USER)
 }
 
-/// Nodes with a pending request, each once.
+/// The nodes that have a pending request, without duplicates.
 pub fn nodes(list: &Value) -> Vec<String> {
     let mut nodes: Vec<String> = pending(list)
         .into_iter()
@@ -36,10 +36,10 @@ pub fn nodes(list: &Value) -> Vec<String> {
 }
 
 fn is_decided(request: &Value) -> bool {
-    let said = array(&request["status"]["conditions"])
+    let has_condition = array(&request["status"]["conditions"])
         .iter()
         .any(|it| it["type"] == "Approved" || it["type"] == "Denied" || it["type"] == "Failed");
-    said || request["status"]["certificate"].is_string()
+    has_condition || request["status"]["certificate"].is_string()
 }
 
 #[cfg(test)]
@@ -48,7 +48,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn pending_ones_by_node() {
+    fn lists_nodes_with_pending_requests() {
         let request = |user: &str, signer: &str, decided: Option<&str>| {
             json!({
                 "spec": {"signerName": signer, "username": user},

@@ -1,4 +1,4 @@
-//! Which bootstrap tokens sign cluster-info now, and with which ones people may join nodes.
+//! Finds the bootstrap tokens that sign cluster-info, and those that users can join nodes with.
 
 use crate::json::array;
 use base64::Engine;
@@ -6,48 +6,48 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// How the API lists only these.
+/// Lists only the Secrets of bootstrap tokens.
 pub const TOKENS: &str =
     "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
 
-/// How the description of each token begins that is made for a join of quorate's own.
+/// The prefix of the description of each token that quorate creates for a join.
 pub const OURS: &str = "made by quorate for the join of node";
 
-/// Ids of the tokens of a list of Secrets that are alive and sign. The secret halves are not looked at.
+/// The IDs of the unexpired signing tokens in a list of Secrets. The token secrets are not read.
 pub fn signing(list: &Value, now: Timestamp) -> Vec<String> {
-    let signing = alive(list, now, "usage-bootstrap-signing");
+    let signing = unexpired(list, now, "usage-bootstrap-signing");
     signing
         .filter_map(|secret| field(secret, "token-id"))
         .collect()
 }
 
-/// Likewise of those that let nodes join, without those that quorate made for itself.
+/// The IDs of the unexpired tokens that let nodes join, except those that quorate created.
 pub fn joining(list: &Value, now: Timestamp) -> Vec<String> {
     let ours = |secret: &&Value| {
         let text = field(secret, "description");
         text.is_some_and(|text| text.starts_with(OURS))
     };
-    let joining = alive(list, now, "usage-bootstrap-authentication");
+    let joining = unexpired(list, now, "usage-bootstrap-authentication");
     joining
         .filter(|secret| !ours(secret))
         .filter_map(|secret| field(secret, "token-id"))
         .collect()
 }
 
-fn alive<'a>(list: &'a Value, now: Timestamp, usage: &str) -> impl Iterator<Item = &'a Value> {
+fn unexpired<'a>(list: &'a Value, now: Timestamp, usage: &str) -> impl Iterator<Item = &'a Value> {
     let items = array(&list["items"]).iter();
     items
         .filter(|secret| secret["type"] == "bootstrap.kubernetes.io/token")
         .filter(|secret| secret["metadata"]["deletionTimestamp"].is_null())
         .filter(move |secret| field(secret, usage).as_deref() == Some("true"))
-        .filter(move |secret| is_alive(secret, now))
+        .filter(move |secret| is_unexpired(secret, now))
 }
 
-/// The controller manager skips a token whose end it cannot read.
-fn is_alive(secret: &Value, now: Timestamp) -> bool {
+/// The controller manager ignores a token whose expiry it cannot parse.
+fn is_unexpired(secret: &Value, now: Timestamp) -> bool {
     match field(secret, "expiration") {
         None => true,
-        Some(text) => text.parse().is_ok_and(|end: Timestamp| end > now),
+        Some(text) => text.parse().is_ok_and(|expiry: Timestamp| expiry > now),
     }
 }
 
@@ -62,14 +62,14 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_live_tokens_that_sign() {
+    fn selects_unexpired_tokens_by_usage() {
         let now: Timestamp = "2026-11-21T12:00:00Z".parse().unwrap();
-        let secret = |id: &str, signs: &str, end: Option<&str>| {
+        let secret = |id: &str, signs: &str, expiry: Option<&str>| {
             let encode = |text: &str| json!(STANDARD.encode(text));
             json!({"type": "bootstrap.kubernetes.io/token", "data": {
                 "token-id": encode(id),
                 "usage-bootstrap-signing": encode(signs),
-                "expiration": end.map_or(Value::Null, encode),
+                "expiration": expiry.map_or(Value::Null, encode),
             }})
         };
         let mut other = secret("other1", "true", None);
@@ -86,7 +86,7 @@ mod tests {
         assert!(signing(&json!({}), now).is_empty());
         assert!(
             joining(&list, now).is_empty(),
-            "they sign and do nothing else"
+            "signing tokens cannot join nodes"
         );
         let joins = |id: &str, description: &str| {
             let mut secret = secret(id, "false", None);

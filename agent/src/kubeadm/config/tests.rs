@@ -29,6 +29,10 @@ fn node() -> NodeConfig {
     }
 }
 
+fn default_config() -> Config {
+    Config::build(&cluster(), &node()).unwrap()
+}
+
 fn with_documents(texts: &[&str]) -> Result<Config, Problem> {
     let cluster = ClusterConfig {
         kubeadm_documents: texts.iter().map(|text| (*text).to_owned()).collect(),
@@ -42,8 +46,8 @@ fn parsed(text: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_plain_control_plane() {
-    let text = Config::build(&cluster(), &node()).unwrap().for_init();
+fn renders_the_defaults_for_a_control_plane() {
+    let text = default_config().for_init();
     assert_eq!(
         parsed(&text),
         [
@@ -78,7 +82,7 @@ fn a_plain_control_plane() {
 }
 
 #[test]
-fn the_users_values_win_where_they_are_free() {
+fn user_values_override_unguarded_fields() {
     let config = with_documents(&[
         "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nencryptionAlgorithm: RSA-2048\n\
          apiServer: {certSANs: [extra.example], extraArgs: [{name: v, value: '2'}]}\netcd: {local: {dataDir: /srv/etcd}}\n",
@@ -184,7 +188,7 @@ fn ipv6_is_bracketed_where_a_port_follows() {
     ] {
         assert_eq!(document.pointer(field), Some(&expected), "{field}");
     }
-    // Where kubeadm has etcd tell its health.
+    // kubeadm makes etcd serve its health endpoint on this address.
     assert_eq!(config.loopback(), "::1");
 }
 
@@ -209,13 +213,13 @@ fn a_joining_etcd_gets_its_members_and_keeps_the_users_arguments() {
             {"name": "initial-cluster-state", "value": "existing"},
         ])
     );
-    // What the cluster keeps says nothing of it.
+    // The configuration that is stored in the cluster does not include the member list.
     assert!(!config.for_init().contains("initial-cluster"));
 }
 
 #[test]
-fn certificates_go_elsewhere_only_for_their_phase() {
-    let config = Config::build(&cluster(), &node()).unwrap();
+fn only_the_certs_phase_uses_the_staging_directory() {
+    let config = default_config();
     let staged = parsed(&config.for_certificates("/staged"));
     assert_eq!(staged[1]["certificatesDir"], "/staged");
     assert_eq!(
@@ -259,13 +263,10 @@ fn a_worker_joins_through_the_endpoint() {
 }
 
 #[test]
-fn a_members_taints_follow_its_roles_and_the_user() {
+fn control_plane_taints_depend_on_roles_and_user_settings() {
     let default =
         vec![json!({"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"})];
-    assert_eq!(
-        Config::build(&cluster(), &node()).unwrap().member_taints(),
-        default
-    );
+    assert_eq!(default_config().member_taints(), default);
     let both = NodeConfig {
         worker: true,
         ..node()
@@ -308,7 +309,7 @@ fn a_control_plane_that_is_a_worker_keeps_only_the_users_other_taints() {
 #[test]
 fn the_service_account_key_is_rsa_unless_the_user_chose_an_algorithm() {
     let algorithm = |text: String| parsed(&text)[1]["encryptionAlgorithm"].clone();
-    let plain = Config::build(&cluster(), &node()).unwrap();
+    let plain = default_config();
     assert_eq!(algorithm(plain.for_service_account_key("/x")), "RSA-2048");
     assert_eq!(algorithm(plain.for_certificates("/x")), "ECDSA-P256");
     let own = with_documents(&[
@@ -321,8 +322,8 @@ fn the_service_account_key_is_rsa_unless_the_user_chose_an_algorithm() {
 }
 
 #[test]
-fn the_throwaway_token_gives_way_to_the_users() {
-    let plain = Config::build(&cluster(), &node()).unwrap();
+fn user_tokens_replace_the_throwaway_token() {
+    let plain = default_config();
     let tokens =
         &parsed(&plain.for_cluster_objects("aaaaaa.bbbbbbbbbbbbbbbb"))[0]["bootstrapTokens"];
     assert_eq!(tokens[0]["groups"], json!(["system:bootstrappers:unused"]));

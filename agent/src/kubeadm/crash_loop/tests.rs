@@ -9,7 +9,7 @@ use crate::testing::context::{Folder, context_under};
 const SINCE_MS: i64 = 1_000_000;
 const BAD_FLAG: &str = "Error: unknown flag: --nope";
 
-/// A run of one second that started so many seconds after the watch.
+/// A one-second run that started `second` seconds after the watch began.
 fn exited(restarts: u64, second: i64, line: &str) -> Stopped {
     let first_ms = SINCE_MS + second * 1_000;
     Stopped {
@@ -24,20 +24,20 @@ fn exited(restarts: u64, second: i64, line: &str) -> Stopped {
     }
 }
 
-fn verdict(looks: &[Stopped]) -> Option<&'static str> {
+fn verdict(polls: &[Stopped]) -> Option<&'static str> {
     let mut history = PodHistory::default();
-    looks.iter().find_map(|it| history.judge(it, SINCE_MS))
+    polls.iter().find_map(|it| history.judge(it, SINCE_MS))
 }
 
 #[test]
 fn the_third_exit_is_a_crash_loop() {
-    let looks = [
+    let polls = [
         exited(0, 0, BAD_FLAG),
         exited(1, 2, BAD_FLAG),
         exited(2, 15, BAD_FLAG),
     ];
-    assert_eq!(verdict(&looks[..2]), None);
-    assert_eq!(verdict(&looks), Some(CRASH_LOOP));
+    assert_eq!(verdict(&polls[..2]), None);
+    assert_eq!(verdict(&polls), Some(CRASH_LOOP));
 }
 
 #[test]
@@ -46,18 +46,18 @@ fn waiting_for_etcd_or_losing_a_lease_is_not_a_crash_loop() {
         "Error creating leases: context deadline exceeded",
         "leaderelection lost",
     ] {
-        let looks: Vec<Stopped> = (0..6).map(|n| exited(n, n as i64 * 30, line)).collect();
-        assert_eq!(verdict(&looks), None, "{line}");
+        let polls: Vec<Stopped> = (0..6).map(|n| exited(n, n as i64 * 30, line)).collect();
+        assert_eq!(verdict(&polls), None, "{line}");
     }
 }
 
 #[test]
 fn an_api_server_that_cannot_connect_to_a_healthy_etcd_is_in_a_crash_loop() {
     let line = "Error creating leases: error creating storage factory: context deadline exceeded";
-    // Each look is a second and whether etcd is healthy then.
-    let judged = |looks: &[(i64, bool)], restarts: u64| {
+    // Each poll is a time in seconds and whether etcd was healthy then.
+    let judged = |polls: &[(i64, bool)], restarts: u64| {
         let mut history = PodHistory::default();
-        for (second, healthy) in looks {
+        for (second, healthy) in polls {
             history.note_etcd(*healthy, SINCE_MS + second * 1_000);
         }
         history.judge(&exited(restarts, 21, line), SINCE_MS)
@@ -92,9 +92,9 @@ fn a_mount_that_keeps_failing_is_permanent() {
             .collect(),
     };
     assert_eq!(verdict(&[failing_at(&[-90, -30, 1, 16])]), None);
-    let looks = [failing_at(&[1, 16]), failing_at(&[32])];
-    assert_eq!(verdict(&looks), Some(POD_CANNOT_START));
-    assert_eq!(looks[1].cause(), text);
+    let polls = [failing_at(&[1, 16]), failing_at(&[32])];
+    assert_eq!(verdict(&polls), Some(POD_CANNOT_START));
+    assert_eq!(polls[1].cause(), text);
 }
 
 #[test]

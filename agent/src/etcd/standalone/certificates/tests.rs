@@ -28,7 +28,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn a_members_certificates() {
+fn issues_and_reissues_a_members_certificates() {
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
     let (one, address) = (cluster("one"), IpAddr::from([10, 0, 0, 1]));
@@ -67,18 +67,12 @@ fn a_members_certificates() {
     }
     assert_eq!(mode(&folder), 0o750);
 
-    // Good ones stay; another address, a broken pair or another CA makes new ones.
+    // Valid certificates are kept. A changed address or a mismatched key causes a reissue.
     let before = read("server.crt");
     ensure(&paths, &authority, &one, &node(), address).unwrap();
     assert_eq!(read("server.crt"), before);
-    ensure(
-        &paths,
-        &authority,
-        &one,
-        &node(),
-        IpAddr::from([10, 0, 0, 9]),
-    )
-    .unwrap();
+    let new_address = IpAddr::from([10, 0, 0, 9]);
+    ensure(&paths, &authority, &one, &node(), new_address).unwrap();
     let moved = read("server.crt");
     assert_ne!(moved, before);
     files::write_atomic(
@@ -87,19 +81,12 @@ fn a_members_certificates() {
         0o640,
     )
     .unwrap();
-    ensure(
-        &paths,
-        &authority,
-        &one,
-        &node(),
-        IpAddr::from([10, 0, 0, 9]),
-    )
-    .unwrap();
+    ensure(&paths, &authority, &one, &node(), new_address).unwrap();
     assert_ne!(read("server.crt"), moved);
 }
 
 #[test]
-fn renewed_when_little_is_left() {
+fn a_certificate_close_to_expiry_is_reissued() {
     let begin = SystemTime::now();
     let authority = Authority::create("ca", 10 * YEAR, begin).unwrap();
     let leaf = Leaf {
@@ -111,9 +98,9 @@ fn renewed_when_little_is_left() {
         validity: LEAF_VALIDITY,
     };
     let pair = authority.issue(&leaf, begin).unwrap();
-    let good = |now| is_good(&pair.issued.cert_pem, &pair.key_pem, &authority, &leaf, now);
+    let good = |now| is_current(&pair.issued.cert_pem, &pair.key_pem, &authority, &leaf, now);
     assert!(good(begin));
     assert!(good(begin + YEAR / 2));
     assert!(!good(begin + YEAR / 4 * 3));
-    assert!(!is_good("", "", &authority, &leaf, begin));
+    assert!(!is_current("", "", &authority, &leaf, begin));
 }
