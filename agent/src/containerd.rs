@@ -11,7 +11,7 @@ mod toml_tables;
 use crate::host::tool::Tool;
 use std::collections::BTreeSet;
 
-/// A control plane's containers, by what kubeadm calls them.
+/// The names that kubeadm gives to the control plane containers.
 pub const CONTROL_PLANE: [&str; 4] = [
     "etcd",
     "kube-apiserver",
@@ -28,7 +28,7 @@ pub fn ctr(arguments: &[&str]) -> Tool<'static> {
         .args(arguments.iter().copied())
 }
 
-/// Of the table TASK, PID, STATUS: everything that is not over.
+/// The IDs of the tasks that have not stopped, from the output of `ctr tasks ls` (TASK, PID, STATUS).
 pub fn live_tasks(table: &str) -> BTreeSet<String> {
     let rows = table.lines().skip(1).filter_map(|line| {
         let mut words = line.split_whitespace();

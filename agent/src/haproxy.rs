@@ -7,7 +7,7 @@ pub mod server_state;
 pub mod socket;
 pub mod stats;
 
-/// HAProxy reads it whenever it starts.
+/// The saved server state, which HAProxy reads at every start.
 pub const STATE_FILE: &str = "/var/lib/haproxy/quorate-servers";
 
 pub const CONFIG_FILE: &str = "/etc/haproxy/haproxy.cfg";

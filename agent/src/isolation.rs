@@ -13,9 +13,9 @@ use crate::host::boot_clock;
 use crate::kube::local_api_server;
 use crate::paths::Paths;
 use decide::{Act, Known, Pods};
-use lease::Way;
+use lease::Route;
 use quorate_proto::v1::{self, Problem};
-use record::Terms;
+use record::FencePolicy;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,54 +23,54 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-/// A small part of the time that the pods have to end in.
+/// A small fraction of the time within which the pods must stop.
 const TICK: Duration = Duration::from_millis(500);
-/// While there is no duty: one that comes wakes, so this is only for files that somebody else has changed.
-const AT_REST: Duration = Duration::from_secs(15);
-/// Between two notes of when somebody was reached: an agent that starts again believes the older one, which is safe.
-const NOTE_MS: u64 = 1_000;
-/// Between two tries of the same: to reach the API, and to look whether all has stopped.
-const PAUSE_MS: u64 = 1_500;
-/// For the API: several tries fit in before the pods have to stop.
-const ANSWER_MS: u64 = 2_000;
+/// The interval while self-fencing is off. A new policy wakes the loop, so this only catches files that another program changed.
+const IDLE_INTERVAL: Duration = Duration::from_secs(15);
+/// How often the time of the last contact is saved. A restarted agent then sees an older time, which is safe.
+const SAVE_INTERVAL_MS: u64 = 1_000;
+/// The interval between Lease renewals, and between checks that all pods have stopped.
+const RETRY_INTERVAL_MS: u64 = 1_500;
+/// The timeout of a Lease renewal. Several attempts fit in before the pods must stop.
+const RENEW_TIMEOUT_MS: u64 = 2_000;
 
-/// What the session learns, and what reports tell.
+/// The state that the coordinator session shares with the isolation thread.
 pub struct Isolation {
     paths: Paths,
-    /// When the last answered heartbeat was sent; 0: none was.
-    proven_ms: AtomicU64,
-    /// The coordinator has told the duty.
-    told: Notify,
+    /// When the last acknowledged heartbeat was sent, or 0 if there was none.
+    acknowledged_ms: AtomicU64,
+    /// Notified when the coordinator sends a policy.
+    policy: Notify,
 }
 
 impl Isolation {
     pub fn new(paths: Paths) -> Self {
         Isolation {
             paths,
-            proven_ms: AtomicU64::new(0),
-            told: Notify::new(),
+            acknowledged_ms: AtomicU64::new(0),
+            policy: Notify::new(),
         }
     }
 
-    /// The coordinator has heard what was sent at that time.
+    /// Records that the coordinator acknowledged the heartbeat sent at this time.
     pub fn proven(&self, sent_ms: u64) {
-        self.proven_ms.fetch_max(sent_ms, Ordering::Relaxed);
+        self.acknowledged_ms.fetch_max(sent_ms, Ordering::Relaxed);
     }
 
-    pub fn take(&self, told: &v1::Isolation) {
-        if let Err(problem) = record::take(&self.paths, told) {
-            tracing::error!(%problem, "the duty to stop pods was not recorded");
+    pub fn take(&self, policy: &v1::Isolation) {
+        if let Err(problem) = record::take(&self.paths, policy) {
+            tracing::error!(%problem, "cannot save the self-fencing policy");
         }
-        self.told.notify_one();
+        self.policy.notify_one();
     }
 
     pub(crate) fn coordinator_ms(&self) -> Option<u64> {
-        let at = self.proven_ms.load(Ordering::Relaxed);
+        let at = self.acknowledged_ms.load(Ordering::Relaxed);
         (at > 0).then_some(at)
     }
 }
 
-/// What the node reports: the duty, once it was taken on.
+/// The policy to report, once it is armed.
 pub fn view(paths: &Paths) -> Option<v1::Isolation> {
     let terms = record::load(paths).ok()??;
     terms.armed.then(|| v1::Isolation {
@@ -81,7 +81,7 @@ pub fn view(paths: &Paths) -> Option<v1::Isolation> {
     })
 }
 
-/// Ends with `stop`; the duty stands while the agent is away, and its restart looks at it first.
+/// Runs the isolation thread until `stop` is cancelled. The policy stays in force while the agent is down, and is checked at its start.
 pub fn start(
     isolation: Arc<Isolation>,
     node: String,
@@ -92,41 +92,41 @@ pub fn start(
         .enable_all()
         .build()
         .map_err(fail)?;
-    let keeper = Keeper::new(isolation, node);
+    let watchdog = Watchdog::new(isolation, node);
     std::thread::Builder::new()
         .name("isolation".to_owned())
-        .spawn(move || runtime.block_on(keeper.run(stop)))
+        .spawn(move || runtime.block_on(watchdog.run(stop)))
         .map_err(fail)
         .map(drop)
 }
 
-struct Keeper {
+struct Watchdog {
     isolation: Arc<Isolation>,
     node: String,
     api_ms: Option<u64>,
-    noted_ms: u64,
-    /// From an earlier life of the agent since the same boot.
-    before_ms: Option<u64>,
-    asked_ms: u64,
-    looked_ms: u64,
+    saved_ms: u64,
+    /// The last contact that a previous agent process recorded since this boot.
+    previous_contact_ms: Option<u64>,
+    renew_attempt_ms: u64,
+    checked_ms: u64,
     remains: bool,
-    /// The last error, said once.
-    said: String,
+    /// The last error, so that it is logged only once.
+    last_error: String,
 }
 
-impl Keeper {
+impl Watchdog {
     fn new(isolation: Arc<Isolation>, node: String) -> Self {
-        let before_ms = record::last_reached(&isolation.paths);
-        Keeper {
+        let previous_contact_ms = record::last_reached(&isolation.paths);
+        Watchdog {
             isolation,
             node,
             api_ms: None,
-            noted_ms: 0,
-            before_ms,
-            asked_ms: 0,
-            looked_ms: 0,
+            saved_ms: 0,
+            previous_contact_ms,
+            renew_attempt_ms: 0,
+            checked_ms: 0,
             remains: true,
-            said: String::new(),
+            last_error: String::new(),
         }
     }
 
@@ -138,158 +138,168 @@ impl Keeper {
         let isolation = Arc::clone(&self.isolation);
         loop {
             let begun = Instant::now();
-            let pause = match self.once().await {
+            let pause = match self.tick().await {
                 Err(problem) => {
-                    self.say(&problem);
+                    self.log_once(&problem);
                     TICK
                 }
                 Ok(pause) => {
-                    self.said.clear();
+                    self.last_error.clear();
                     pause
                 }
             };
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = isolation.told.notified() => {}
+                () = isolation.policy.notified() => {}
                 () = sleep_until(begun + pause) => {}
             }
         }
     }
 
-    fn say(&mut self, problem: &Problem) {
+    fn log_once(&mut self, problem: &Problem) {
         let text = problem.to_string();
-        if text != self.said {
-            tracing::warn!(%problem, "this node's isolation");
-            self.said = text;
+        if text != self.last_error {
+            tracing::warn!(%problem, "the isolation check failed");
+            self.last_error = text;
         }
     }
 
-    /// Returns when to look again.
-    async fn once(&mut self) -> Result<Duration, Problem> {
+    /// Runs one iteration and returns the delay until the next.
+    async fn tick(&mut self) -> Result<Duration, Problem> {
         let terms = record::load(self.paths())?;
-        let member = local_api_server::is_control_plane(self.paths());
+        let control_plane = local_api_server::is_control_plane(self.paths());
         if let Some(terms) = terms.as_ref().filter(|it| !it.armed) {
-            return self.arm(terms, member).map(|()| TICK);
+            return self.arm(terms, control_plane).map(|()| TICK);
         }
         if terms.is_none() {
             record::open_gate(self.paths())?;
-            if self.before_ms.is_none() && self.noted_ms == 0 {
-                return Ok(AT_REST); // never had the duty since the boot
+            if self.previous_contact_ms.is_none() && self.saved_ms == 0 {
+                return Ok(IDLE_INTERVAL); // Self-fencing has been off since boot.
             }
         }
-        if member && self.before_ms.is_none() && self.noted_ms == 0 {
-            // After a boot: see `decide`.
+        if control_plane && self.previous_contact_ms.is_none() && self.saved_ms == 0 {
+            // A control plane may run pods after a boot; see `decide`.
             record::allow(self.paths())?;
         }
-        self.note()?;
-        let known = self.known(terms.as_ref(), member).await;
+        self.save_contact()?;
+        let known = self.known(terms.as_ref(), control_plane).await;
         match decide::next(&known) {
             Act::Nothing => {}
-            Act::AskApi => self.ask(&known, terms.as_ref()).await?,
-            Act::Start => self.start().await?,
+            Act::AskApi => self.renew_lease(&known, terms.as_ref()).await?,
+            Act::Start => self.start_pods().await?,
             Act::Stop => {
-                let stopped = self.stop(known.pods).await;
-                // Unless that is tried as well, what cannot be stopped would keep the node away for good.
+                let stopped = self.stop_pods(known.pods).await;
+                // Renew the Lease as well, or a container that cannot be stopped would keep the node fenced forever.
                 let pods = Pods::Stopped;
                 let known = Known { pods, ..known };
-                self.ask(&known, terms.as_ref()).await?;
+                self.renew_lease(&known, terms.as_ref()).await?;
                 stopped?;
             }
         }
         Ok(TICK)
     }
 
-    /// While the coordinator answers.
-    fn arm(&mut self, terms: &Terms, member: bool) -> Result<(), Problem> {
+    /// Arms the policy, but only while the coordinator is responding.
+    fn arm(&mut self, terms: &FencePolicy, control_plane: bool) -> Result<(), Problem> {
         let Some(at) = self.isolation.coordinator_ms() else {
             return Ok(());
         };
         if boot_clock::now_ms().saturating_sub(at) >= terms.fence_ms / 2 {
             return Ok(());
         }
-        self.noted_ms = at;
-        record::arm(self.paths(), terms, !member, at)?;
+        self.saved_ms = at;
+        record::arm(self.paths(), terms, !control_plane, at)?;
         tracing::info!(
             fence_ms = terms.fence_ms,
-            "this node stops its pods when nobody can see it"
+            "self-fencing is armed: this node stops its pods if it becomes isolated"
         );
         Ok(())
     }
 
     fn last_ms(&self) -> Option<u64> {
         let now = self.isolation.coordinator_ms().max(self.api_ms);
-        now.max(self.before_ms)
+        now.max(self.previous_contact_ms)
     }
 
-    fn note(&mut self) -> Result<(), Problem> {
+    fn save_contact(&mut self) -> Result<(), Problem> {
         match self.last_ms() {
-            Some(at) if at >= self.noted_ms + NOTE_MS => {
+            Some(at) if at >= self.saved_ms + SAVE_INTERVAL_MS => {
                 record::reached(self.paths(), at)?;
-                self.noted_ms = at;
+                self.saved_ms = at;
                 Ok(())
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    async fn known(&mut self, terms: Option<&Terms>, member: bool) -> Known {
+    async fn known(&mut self, terms: Option<&FencePolicy>, control_plane: bool) -> Known {
         let now_ms = boot_clock::now_ms();
         let pods = record::pods(self.paths());
-        if pods == Pods::Stopped && now_ms.saturating_sub(self.looked_ms) >= PAUSE_MS {
+        if pods == Pods::Stopped && now_ms.saturating_sub(self.checked_ms) >= RETRY_INTERVAL_MS {
             self.remains = workload::remains(self.paths(), &self.node).await;
-            self.looked_ms = now_ms;
+            self.checked_ms = now_ms;
         }
         Known {
             now_ms,
             fence_ms: terms.map(|it| it.fence_ms),
-            coordinator_ms: self.isolation.coordinator_ms().max(self.before_ms),
+            coordinator_ms: self
+                .isolation
+                .coordinator_ms()
+                .max(self.previous_contact_ms),
             api_ms: self.api_ms,
             pods,
             remains: self.remains,
-            member,
+            member: control_plane,
         }
     }
 
-    async fn ask(&mut self, known: &Known, terms: Option<&Terms>) -> Result<(), Problem> {
+    async fn renew_lease(
+        &mut self,
+        known: &Known,
+        terms: Option<&FencePolicy>,
+    ) -> Result<(), Problem> {
         let now_ms = boot_clock::now_ms();
-        if now_ms.saturating_sub(self.asked_ms) < PAUSE_MS {
+        if now_ms.saturating_sub(self.renew_attempt_ms) < RETRY_INTERVAL_MS {
             return Ok(());
         }
-        self.asked_ms = now_ms;
-        let way = match (known.pods, terms) {
-            (Pods::MayRun, Some(terms)) => Way::Any(&terms.api_servers),
-            (Pods::MayRun, None) => Way::Any(&[]),
-            (Pods::Stopped, _) => Way::Kubelets,
+        self.renew_attempt_ms = now_ms;
+        let route = match (known.pods, terms) {
+            (Pods::MayRun, Some(terms)) => Route::Any(&terms.api_servers),
+            (Pods::MayRun, None) => Route::Any(&[]),
+            (Pods::Stopped, _) => Route::Kubelet,
         };
-        // Whoever waits for an answer does not stop pods.
-        let left_ms = known.left_ms().unwrap_or(ANSWER_MS).min(ANSWER_MS);
+        // Waiting for the response must not delay stopping the pods.
+        let left_ms = known
+            .left_ms()
+            .unwrap_or(RENEW_TIMEOUT_MS)
+            .min(RENEW_TIMEOUT_MS);
         let within = Duration::from_millis(left_ms);
-        let renewed = lease::renew(self.paths(), &self.node, way, within).await?;
+        let renewed = lease::renew(self.paths(), &self.node, route, within).await?;
         self.api_ms = Some(renewed);
         Ok(())
     }
 
-    async fn stop(&mut self, pods: Pods) -> Result<(), Problem> {
+    async fn stop_pods(&mut self, pods: Pods) -> Result<(), Problem> {
         let begun_ms = boot_clock::now_ms();
         if pods == Pods::MayRun {
             tracing::warn!(
-                "neither the coordinator nor the API has seen this node for too long: its pods are stopped, as others may run them soon"
+                "this node has lost contact with the coordinator and the API server; stopping its pods before other nodes take them over"
             );
         }
         let stopped = workload::stop(self.paths(), &self.node).await;
         self.remains = workload::remains(self.paths(), &self.node).await;
-        self.looked_ms = boot_clock::now_ms();
+        self.checked_ms = boot_clock::now_ms();
         if !self.remains {
-            let took_ms = self.looked_ms.saturating_sub(begun_ms);
-            tracing::warn!(took_ms, "the pods of this node are stopped");
+            let took_ms = self.checked_ms.saturating_sub(begun_ms);
+            tracing::warn!(took_ms, "stopped the pods of this node");
             return Ok(());
         }
         stopped
     }
 
-    async fn start(&mut self) -> Result<(), Problem> {
+    async fn start_pods(&mut self) -> Result<(), Problem> {
         workload::start(self.paths()).await?;
-        tracing::info!("this node is seen again: its kubelet runs");
+        tracing::info!("this node is no longer isolated; its kubelet may run again");
         self.remains = true;
         Ok(())
     }
@@ -301,7 +311,7 @@ mod tests {
     use crate::host::files;
     use crate::state::markers;
 
-    fn told(fence_ms: u64) -> v1::Isolation {
+    fn policy(fence_ms: u64) -> v1::Isolation {
         v1::Isolation {
             fence_ms,
             generation: 1,
@@ -327,58 +337,65 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_duty_begins_with_an_answer_and_ends_with_the_terms() {
+    async fn fencing_is_armed_by_an_acknowledgement_and_ends_with_the_policy() {
         let (_root, isolation) = worker();
-        let mut keeper = Keeper::new(isolation.clone(), "w1".into());
-        isolation.take(&told(12_000));
-        keeper.once().await.unwrap();
-        assert_eq!(view(&isolation.paths), None, "nobody has answered yet");
+        let mut watchdog = Watchdog::new(isolation.clone(), "w1".into());
+        isolation.take(&policy(12_000));
+        watchdog.tick().await.unwrap();
+        assert_eq!(
+            view(&isolation.paths),
+            None,
+            "the coordinator has not responded yet"
+        );
         assert!(!gate(&isolation), "so the kubelet may start");
         isolation.proven(boot_clock::now_ms());
-        // Killed ahead of its last effect: a gate that stands is opened for what runs already.
+        // Simulates an earlier attempt that was killed before its last effect, with pods already allowed to run.
         record::allow(&isolation.paths).unwrap();
         for _ in 0..2 {
-            keeper.once().await.unwrap();
-            assert_eq!(view(&isolation.paths), Some(told(12_000)));
+            watchdog.tick().await.unwrap();
+            assert_eq!(view(&isolation.paths), Some(policy(12_000)));
             assert!(gate(&isolation));
             assert_eq!(record::pods(&isolation.paths), Pods::MayRun);
         }
-        isolation.take(&told(0));
-        keeper.once().await.unwrap();
+        isolation.take(&policy(0));
+        watchdog.tick().await.unwrap();
         assert_eq!((view(&isolation.paths), gate(&isolation)), (None, false));
     }
 
-    /// A worker's kubelet waits for the API, which this one's has to bring back.
+    /// A worker's kubelet waits for the API, but this node's kubelet is needed to bring the API back.
     #[tokio::test]
-    async fn a_control_plane_that_is_being_recovered_is_no_worker() {
+    async fn a_recovering_control_plane_is_not_gated_like_a_worker() {
         let (_root, isolation) = worker();
         let paths = &isolation.paths;
         let aside =
             crate::orders::kubeadm::control_plane::stop::waiting(paths, "kube-apiserver.yaml");
         files::make_folder(aside.parent().unwrap(), 0o700).unwrap();
         files::write_atomic(&aside, b"kind: Pod", 0o600).unwrap();
-        isolation.take(&told(12_000));
+        isolation.take(&policy(12_000));
         isolation.proven(boot_clock::now_ms());
-        Keeper::new(isolation.clone(), "n1".into())
-            .once()
+        Watchdog::new(isolation.clone(), "n1".into())
+            .tick()
             .await
             .unwrap();
-        assert_eq!((view(paths), gate(&isolation)), (Some(told(12_000)), false));
+        assert_eq!(
+            (view(paths), gate(&isolation)),
+            (Some(policy(12_000)), false)
+        );
     }
 
-    /// What runs goes on running while the agent is replaced, and for no longer than it would have.
+    /// A restart of the agent neither stops the pods nor extends their deadline.
     #[tokio::test]
-    async fn an_agent_that_starts_again_knows_when_somebody_was_reached() {
+    async fn a_restarted_agent_remembers_the_last_contact() {
         let (_root, isolation) = worker();
-        isolation.take(&told(12_000));
+        isolation.take(&policy(12_000));
         let at = boot_clock::now_ms();
         isolation.proven(at);
-        let mut keeper = Keeper::new(isolation.clone(), "w1".into());
-        keeper.once().await.unwrap();
+        let mut watchdog = Watchdog::new(isolation.clone(), "w1".into());
+        watchdog.tick().await.unwrap();
         let again = Arc::new(Isolation::new(isolation.paths.clone()));
-        let mut keeper = Keeper::new(again, "w1".into());
+        let mut watchdog = Watchdog::new(again, "w1".into());
         let terms = record::load(&isolation.paths).unwrap().unwrap();
-        let known = keeper.known(Some(&terms), false).await;
+        let known = watchdog.known(Some(&terms), false).await;
         assert_eq!((known.coordinator_ms, known.pods), (Some(at), Pods::MayRun));
         let later = Known {
             now_ms: at + terms.fence_ms,

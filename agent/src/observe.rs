@@ -21,19 +21,19 @@ use crate::state::{markers, snapshot_store};
 use quorate_proto::v1::{EtcdView, KubeView, NodeReport, Pace};
 use tokio::sync::Mutex;
 
-/// Observes one machine, and remembers from report to report what is costly to find out anew.
+/// Observes one machine, and caches between reports what is expensive to read.
 pub struct Observer {
     paths: Paths,
     memory: Mutex<Memory>,
 }
 
-/// What orders have changed here since the last report.
+/// What orders have changed since the last report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changed {
     Nothing,
     /// This machine.
     Node,
-    /// The cluster's own objects: what is remembered of them is older.
+    /// The cluster's API objects, so their cached copy is stale.
     Objects,
 }
 
@@ -42,8 +42,8 @@ struct Memory {
     endpoint: endpoint::Memory,
     certificates: certificates::Memory,
     components: components::Components,
-    starting: api_startup::Starting,
-    heard: silent_nodes::Heard,
+    api_startup: api_startup::StartupProbe,
+    peer_traffic: silent_nodes::PeerTraffic,
 }
 
 impl Observer {
@@ -54,10 +54,10 @@ impl Observer {
         }
     }
 
-    /// `pace` says what to look at and how soon the next report follows.
+    /// `pace` selects what to observe and gives the interval until the next report.
     pub async fn report(&self, sequence: u64, pace: &Pace, changed: Changed) -> NodeReport {
         let paths = &self.paths;
-        // One report at a time; one that was given up has let go.
+        // Reports are built one at a time. A cancelled report releases the lock.
         let mut memory = self.memory.lock().await;
         if changed == Changed::Objects {
             memory.endpoint.forget_objects();
@@ -65,26 +65,33 @@ impl Observer {
         let marks = match markers::load(paths) {
             Ok(marks) => Some(marks),
             Err(problem) => {
-                tracing::warn!(%problem, "the node's marks are unknown");
+                tracing::warn!(%problem, "cannot read the node's completion markers");
                 None
             }
         };
         let known = marks.clone().unwrap_or_default();
         let certificates = memory.certificates.view(paths);
-        let answers = memory.starting.look(paths).await;
+        let api_reachable = memory.api_startup.probe(paths).await;
         let (host, mut etcd, mut kube, load_balancer, endpoint) = tokio::join!(
             host::facts(paths),
             etcd::view(paths, &known),
-            kube::view(paths, &known, &answers),
+            kube::view(paths, &known, &api_reachable),
             load_balancer::view(paths, &known),
-            endpoint::view(paths, &known, pace, changed, &answers, &mut memory.endpoint),
+            endpoint::view(
+                paths,
+                &known,
+                pace,
+                changed,
+                &api_reachable,
+                &mut memory.endpoint
+            ),
         );
-        memory.starting.learn(kube.as_ref());
+        memory.api_startup.record(kube.as_ref());
         memory.components.fill(paths, &known, kube.as_mut()).await;
-        look_at_suspects(
+        probe_suspects(
             paths,
             &pace.suspects,
-            &mut memory.heard,
+            &mut memory.peer_traffic,
             &mut etcd,
             &mut kube,
         )
@@ -106,11 +113,11 @@ impl Observer {
     }
 }
 
-/// On a control plane whose API answers; others cannot tell.
-async fn look_at_suspects(
+/// Probes the nodes that are suspected to be dead. Only a control plane with a ready API server can do this.
+async fn probe_suspects(
     paths: &Paths,
     suspects: &[String],
-    heard: &mut silent_nodes::Heard,
+    peer_traffic: &mut silent_nodes::PeerTraffic,
     etcd: &mut Option<EtcdView>,
     kube: &mut Option<KubeView>,
 ) {
@@ -121,13 +128,13 @@ async fn look_at_suspects(
         return;
     }
     let (lives, ()) = tokio::join!(
-        silent_nodes::lives(paths, suspects),
-        silent_nodes::peers(etcd, heard)
+        silent_nodes::liveness(paths, suspects),
+        silent_nodes::fill_peers(etcd, peer_traffic)
     );
     kube.lives = lives;
 }
 
-/// Where the member of an etcd cluster of its own answers clients, by its options.
+/// The client address of a standalone etcd member, read from its environment file.
 fn etcd_address(paths: &Paths) -> Option<Place> {
     const OPTION: &str = "ETCD_ADVERTISE_CLIENT_URLS=";
     let options = std::fs::read_to_string(environment_file(paths)).ok()?;

@@ -35,12 +35,12 @@ const CONFIG_PATH: [&str; 4] = ["plugins", CRI_ONE, "registry", "config_path"];
 pub enum Generation {
     /// 1.x: configuration version 2.
     One,
-    /// 2.x: configuration version 3; from 2.1 on CNI plugins may lie in several folders.
+    /// 2.x: configuration version 3. From 2.1 on, CNI plugins may be in several directories.
     Two { many_cni_folders: bool },
 }
 
 impl Generation {
-    /// From `containerd --version`: its third word is the version.
+    /// Parses the output of `containerd --version`, whose third word is the version.
     pub fn parse(text: &str) -> Option<Self> {
         Self::of(numbers(text.split_whitespace().nth(2)?)?)
     }
@@ -84,7 +84,7 @@ impl Generation {
 pub struct Settings {
     pub generation: Generation,
     pub systemd_cgroup: bool,
-    /// Empty: containerd's own.
+    /// If empty, containerd's default is used.
     pub sandbox_image: String,
     pub restrict_oom_score_adj: bool,
 }
@@ -169,7 +169,7 @@ impl HostConfig {
             sandbox_image: String::new(),
             restrict_oom_score_adj: false,
         };
-        impose(&mut file, &settings);
+        apply_settings(&mut file, &settings);
         let after = leaves(&file);
         let folders = strings(&file, &["plugins", RUNTIME_TWO, "cni", "bin_dirs"]);
         let lost = before.iter().filter_map(|(path, value)| {
@@ -207,8 +207,8 @@ pub fn render(
     for (name, text) in drop_ins {
         let drop_in = text
             .parse::<DocumentMut>()
-            .map_err(|error| refused(name, format!("it is no TOML: {}", error.message())))?;
-        fits(generation, name, drop_in.as_table())?;
+            .map_err(|error| refused(name, format!("it is not valid TOML: {}", error.message())))?;
+        validate_drop_in(generation, name, drop_in.as_table())?;
         merge(&mut above, drop_in.as_table());
     }
     // Version 4 has the same CRI tables as version 3.
@@ -218,7 +218,7 @@ pub fn render(
     };
     let layered = |imports: Vec<&Import>| {
         let mut file = host.flatten(imports, file_version);
-        impose(&mut file, settings);
+        apply_settings(&mut file, settings);
         let cni = |key| ["plugins", RUNTIME_TWO, "cni", key];
         // containerd refuses to have both.
         if !strings(&above, &cni("bin_dir")).is_empty() {
@@ -236,7 +236,7 @@ pub fn render(
         file
     };
     let complete = layered(host.imports.iter().collect());
-    one_way_to_mirrors(&complete)?;
+    validate_mirrors(&complete)?;
     let stays = |import: &&Import| import.files.iter().all(|it| agrees(it, &complete));
     let (kept, merged): (Vec<_>, Vec<_>) = host.imports.iter().partition(stays);
     let mut file = layered(merged);
@@ -260,7 +260,7 @@ fn agrees(import: &Table, complete: &Table) -> bool {
     !replaces_tables && leaves(import).iter().all(same)
 }
 
-fn one_way_to_mirrors(file: &Table) -> Result<(), Problem> {
+fn validate_mirrors(file: &Table) -> Result<(), Problem> {
     let file = convert(file, 2);
     if strings(&file, &CONFIG_PATH).is_empty() || names_below(&file, &MIRRORS).is_empty() {
         return Ok(());
@@ -282,7 +282,7 @@ fn refused(name: &str, reason: String) -> Problem {
     .next("correct it in the cluster file and apply again")
 }
 
-fn fits(generation: Generation, name: &str, drop_in: &Table) -> Result<(), Problem> {
+fn validate_drop_in(generation: Generation, name: &str, drop_in: &Table) -> Result<(), Problem> {
     let ours = generation.config_version();
     if let Some(version) = drop_in.get("version")
         && version.as_integer() != Some(ours)
@@ -291,7 +291,7 @@ fn fits(generation: Generation, name: &str, drop_in: &Table) -> Result<(), Probl
         return Err(refused(
             name,
             format!(
-                "it has version {}, this containerd reads version {ours}",
+                "it has version {}, but this containerd reads version {ours}",
                 version.trim()
             ),
         ));
@@ -310,8 +310,8 @@ fn fits(generation: Generation, name: &str, drop_in: &Table) -> Result<(), Probl
     }
 }
 
-/// Lays quorate's settings over the host's.
-fn impose(file: &mut Table, settings: &Settings) {
+/// Applies quorate's settings on top of the host's.
+fn apply_settings(file: &mut Table, settings: &Settings) {
     let generation = settings.generation;
     let cri = generation.runtime_plugin();
     // Docker's package disables the CRI plugin.

@@ -7,12 +7,12 @@ use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// A pod's grace period, unless its author set another: the kubelet, which would know, is down.
+/// The default grace period of a pod. The actual value is unknown, because the kubelet is stopped.
 const GRACE: Duration = Duration::from_secs(30);
-/// After a signal that cannot be ignored.
-const KILLED_WITHIN: Duration = Duration::from_secs(15);
+/// How long to wait after SIGKILL.
+const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
-const CALL: Duration = Duration::from_secs(20);
+const CTR_TIMEOUT: Duration = Duration::from_secs(20);
 
 const CONTAINER: &str = "labels.\"io.cri-containerd.kind\"==container";
 const NAME: &str = "labels.\"io.kubernetes.container.name\"";
@@ -24,7 +24,7 @@ pub enum Whose {
     All,
 }
 
-/// What ends together.
+/// A group of containers that are stopped together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     Workloads,
@@ -46,7 +46,7 @@ impl Stage {
         }
     }
 
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Stage::Workloads => "workloads",
             Stage::ApiServer => "the API server",
@@ -55,54 +55,54 @@ impl Stage {
     }
 }
 
-/// Users run an etcd or an API server of their own, too.
+/// Also filters by namespace, because workloads may be named etcd or kube-apiserver too.
 fn of_control_plane(name: &str) -> String {
     format!("{CONTAINER},{NAMESPACE}==kube-system,{NAME}=={name}")
 }
 
 pub async fn end(context: &Context, stage: Stage) -> Result<(), Problem> {
-    let begun = running(&stage.filters()).await?;
-    if begun.is_empty() {
+    let containers = running(&stage.filters()).await?;
+    if containers.is_empty() {
         return Ok(());
     }
     context.say(format!(
         "stopping {}: {} containers",
-        stage.words(),
-        begun.len()
+        stage.description(),
+        containers.len()
     ));
-    signal(&begun, "SIGTERM").await;
+    signal(&containers, "SIGTERM").await;
     let left = wait(stage, GRACE.min(context.time_left())).await?;
     if left.is_empty() {
         return Ok(());
     }
     context.say(format!(
-        "killing {} containers that have not ended within {} s",
+        "killing {} containers that did not exit within {} s",
         left.len(),
         GRACE.as_secs()
     ));
     signal(&left, "SIGKILL").await;
-    let left = wait(stage, KILLED_WITHIN.min(context.time_left())).await?;
+    let left = wait(stage, KILL_TIMEOUT.min(context.time_left())).await?;
     if left.is_empty() {
         return Ok(());
     }
     Err(Problem::new(
         "containers-stay",
-        format!("{} containers do not end", left.len()),
+        format!("{} containers are still running after SIGKILL", left.len()),
     )
     .at(left.into_iter().collect::<Vec<_>>().join(", "))
-    .because("their processes wait for a disk or a network file system")
-    .next("restore that disk or file system; the step is tried again"))
+    .because("their processes are blocked on a disk or a network file system")
+    .next("restore that disk or file system; the step is retried automatically"))
 }
 
-/// As a crash would: nobody is asked, and what others need does not end last.
+/// Kills the containers as a crash would, with no grace period and in no particular order.
 pub async fn kill(context: &Context, whose: Whose) -> Result<(), Problem> {
     let filters: Vec<String> = match whose {
         Whose::All => vec![CONTAINER.to_owned()],
         Whose::ControlPlane => CONTROL_PLANE.map(of_control_plane).into(),
     };
-    let begun = running(&filters).await?;
-    context.say(format!("killing {} containers", begun.len()));
-    signal(&begun, "SIGKILL").await;
+    let containers = running(&filters).await?;
+    context.say(format!("killing {} containers", containers.len()));
+    signal(&containers, "SIGKILL").await;
     Ok(())
 }
 
@@ -111,7 +111,7 @@ pub async fn is_running(component: &str) -> Result<bool, Problem> {
     Ok(!running(&[of_control_plane(component)]).await?.is_empty())
 }
 
-/// What is left of the stage at the end of this time.
+/// Waits for the stage's containers to exit, and returns those that are still running at the timeout.
 async fn wait(stage: Stage, within: Duration) -> Result<BTreeSet<String>, Problem> {
     let since = Instant::now();
     loop {
@@ -123,7 +123,7 @@ async fn wait(stage: Stage, within: Duration) -> Result<BTreeSet<String>, Proble
     }
 }
 
-/// Those that fit any of the filters.
+/// The running containers that match any of the filters.
 async fn running(filters: &[String]) -> Result<BTreeSet<String>, Problem> {
     let filters = filters.iter().map(String::as_str);
     let words: Vec<&str> = ["containers", "ls", "--quiet"]
@@ -140,17 +140,17 @@ async fn running(filters: &[String]) -> Result<BTreeSet<String>, Problem> {
         .collect())
 }
 
-/// One that has ended meanwhile is what was wanted; what is left is counted afterwards.
+/// Errors are only logged, since a container may have exited already. The caller checks what is still running.
 async fn signal(containers: &BTreeSet<String>, signal: &str) {
     for id in containers {
         if let Err(problem) = ctr(&["tasks", "kill", "--signal", signal, id]).await {
-            tracing::debug!(%problem, %id, "a container was not signalled");
+            tracing::debug!(%problem, %id, "cannot signal a container");
         }
     }
 }
 
 async fn ctr(words: &[&str]) -> Result<String, Problem> {
-    let output = super::ctr(words).timeout(CALL).ok().await?;
+    let output = super::ctr(words).timeout(CTR_TIMEOUT).ok().await?;
     Ok(output.stdout)
 }
 
@@ -159,14 +159,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_has_not_stopped_is_alive() {
+    fn every_task_that_is_not_stopped_is_live() {
         let table = "TASK    PID     STATUS    \naa      123     RUNNING\nbb      124     STOPPED\ncc      0       UNKNOWN\n";
         assert_eq!(live_tasks(table), ["aa", "cc"].map(String::from).into());
         assert_eq!(live_tasks("TASK PID STATUS\n"), BTreeSet::new());
     }
 
     #[test]
-    fn every_container_is_of_one_stage() {
+    fn every_container_belongs_to_exactly_one_stage() {
         for (namespace, name, stage) in [
             ("kube-system", "etcd", Stage::Etcd),
             ("kube-system", "kube-apiserver", Stage::ApiServer),

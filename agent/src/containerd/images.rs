@@ -5,16 +5,16 @@ use crate::host::service;
 use quorate_proto::v1::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What containerd holds: tag -> digest.
+/// Maps each image tag to its digest.
 pub type Listing = BTreeMap<String, String>;
 
-/// The tags that containerd lists; empty when it does not run, as before it is installed.
+/// The image tags in containerd. Empty if it is not running, for example before it is installed.
 pub async fn listed() -> BTreeSet<String> {
     listing().await.unwrap_or_default().into_keys().collect()
 }
 
 pub async fn listing() -> Result<Listing, Problem> {
-    // Asked first, as ctr waits ten seconds for a socket that is not there.
+    // Check the unit first, because ctr waits ten seconds for a missing socket.
     if service::active_state(super::UNIT).await? != "active" {
         return Err(
             Problem::new("containerd-silent", "containerd is not running")

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use toml_edit::{Item, Table, TableLike, Value};
 
-/// Sets the value below these names, making the tables on the way.
+/// Sets the value at a path, creating missing tables.
 pub fn set(table: &mut Table, path: &[&str], value: impl Into<Value>) {
     put(table, path, Item::Value(value.into()));
 }
 
-/// Merges the item in below these names.
+/// Merges the item in at a path.
 pub fn put(table: &mut Table, path: &[&str], item: Item) {
     let nested = path.iter().rev().fold(item, |item, key| {
         let mut above = implicit();
@@ -26,7 +26,7 @@ pub fn get<'a>(table: &'a Table, path: &[&str]) -> Option<&'a Item> {
         .try_fold(table.get(first)?, |item, key| item.get(key))
 }
 
-/// Removes the item below these names.
+/// Removes and returns the item at a path.
 pub fn take(table: &mut Table, path: &[&str]) -> Option<Item> {
     match path {
         [] => None,
@@ -69,14 +69,14 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Printed only as part of its children's names, unless it holds values itself.
+/// A table whose header is printed only if it has values of its own.
 fn implicit() -> Table {
     let mut table = Table::new();
     table.set_implicit(true);
     table
 }
 
-/// Tables merge key by key; everything else of the drop-in replaces what was there.
+/// Merges tables key by key. Any other value in `from` replaces the existing one.
 pub fn merge(into: &mut Table, from: &dyn TableLike) {
     for (key, item) in from.iter() {
         let Some(below) = item.as_table_like() else {
@@ -96,13 +96,13 @@ pub fn merge(into: &mut Table, from: &dyn TableLike) {
     }
 }
 
-/// Without the comments and spaces around it, which belong to another file.
+/// Copies an item without the comments and whitespace from its source file.
 fn bare(item: &Item) -> Item {
     let mut item = item.clone();
     if let Some(value) = item.as_value_mut() {
         value.decor_mut().clear();
     }
-    // Tables remember their position in the other file, by which they would be printed.
+    // Rebuild the tables, because they would be printed at their position in the source file.
     if let Some(tables) = item.as_array_of_tables_mut() {
         for table in tables.iter_mut() {
             let original = std::mem::take(table);

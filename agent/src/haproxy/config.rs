@@ -9,22 +9,22 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// The page of statistics, which is no front end of the cluster.
+/// The frontend of the statistics page, which is not one of the cluster's frontends.
 pub const STATS: &str = "quorate-stats";
-/// etcd's health without TLS; its client port asks for a certificate.
+/// etcd serves its health check here without TLS. Its client port requires a certificate.
 const ETCD_HEALTH_PORT: u16 = 2381;
 const MAX_NAME: usize = 63;
-/// Of checks without TLS. HAProxy gives a check as long to connect as it waits between two, and the kernel answers at once.
-const PLAIN_PACE: &str = "inter 500ms fall 2";
-/// The handshake counts as connecting, and a busy API server takes half a second for it: taken for down it would lose all its clients,
-/// whose new handshakes then swamp the next. It also repeats its last word on etcd for a second, which three checks have to outlast.
-/// One that refuses is out within 2.2 s, a silent machine within 5.2 s.
-const TLS_PACE: &str = "inter 1s fastinter 600ms downinter 500ms fall 3";
+/// The timing of checks without TLS. HAProxy uses the interval as the connect timeout, which is enough since the kernel answers at once.
+const PLAIN_CHECK_TIMING: &str = "inter 500ms fall 2";
+/// The connect timeout includes the handshake, which takes a busy API server 0.5 s. Marking it down would disconnect all its clients, whose
+/// handshakes would then overload the next server. The API server also caches its etcd check for a second, which three checks must outlast.
+/// A server that refuses connections is marked down within 2.2 s, and an unresponsive machine within 5.2 s.
+const TLS_CHECK_TIMING: &str = "inter 1s fastinter 600ms downinter 500ms fall 3";
 
-/// Connections may idle: clients of Kubernetes and etcd watch for hours. A process that a reload has replaced ends after half an hour,
-/// whatever it still carries, so that many reloads do not add up.
-/// One thread: with more, a replaced process may end while a connection is handed from one thread to another (up to 2.6), or as soon as
-/// one of them is idle (backports of early 2024 to autumn 2025), and clients lose a request in a reload. One carries some Gbit/s.
+/// Idle timeouts are long, because Kubernetes and etcd clients watch for hours. A process that a reload replaced exits after 30 minutes,
+/// even with open connections, so that old processes do not accumulate. HAProxy runs one thread, which handles several Gbit/s. With more,
+/// clients can lose a request in a reload: the old process may exit while a connection moves between threads (up to 2.6), or as soon as one
+/// thread is idle (backports from early 2024 to autumn 2025).
 const HEAD: &str = "\
 global
     log /dev/log local0 notice
@@ -53,11 +53,11 @@ defaults
     timeout check 2s
 ";
 
-/// What the machine can listen on.
+/// The IP families that the machine can listen on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
     Both,
-    /// IPv6 is switched off in the kernel.
+    /// IPv6 is disabled in the kernel.
     V4,
 }
 
@@ -86,19 +86,19 @@ pub fn render(order: &ConfigureLoadBalancer, family: Family) -> Result<String, P
         body += &proxy(frontend, family)?;
     }
     if order.stats_port != 0 {
-        let bind = family.bind(port("stats_port", order.stats_port)?);
+        let bind = family.bind(port("loadBalancer.statsPort", order.stats_port)?);
         body += &format!(
             "\nfrontend {STATS}\n    mode http\n    {bind}\n    timeout client 30s\n    stats enable\n    stats uri /\n    stats refresh 5s\n"
         );
     }
     Ok(format!(
         "# Written by quorate-agent; changes are overwritten.\n# digest {}\n# content {}\n{body}",
-        word("digest", &order.digest, b":-_", 200)?,
+        valid_name("digest", &order.digest, b":-_", 200)?,
         content_hash(&body),
     ))
 }
 
-/// The digest that a file was written for; `None` once it was changed by another hand.
+/// The digest of the order that the file was written for, or `None` if the file has been edited.
 pub fn intact_digest(text: &str) -> Option<&str> {
     let mut parts = text.splitn(4, '\n');
     let (_, digest, content, body) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
@@ -125,36 +125,36 @@ fn proxy(frontend: &Frontend, family: Family) -> Result<String, Problem> {
     Ok(text)
 }
 
-/// The backend's lines and each server's options for the check.
+/// Returns the health check's lines for the proxy section and its options for each server.
 fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String), Problem> {
     let unknown = || {
         Problem::new(
             "load-balancer-invalid",
-            format!("there is no health check number {}", frontend.check),
+            format!("unknown health check type {}", frontend.check),
         )
         .at(&frontend.name)
-        .because("coordinator and agent of different versions")
+        .because("the coordinator and the agent have different versions")
         .next("install the same version of both packages")
     };
     match HealthCheck::try_from(frontend.check).map_err(|_| unknown())? {
         HealthCheck::Unspecified => Err(unknown()),
-        HealthCheck::Tcp => Ok((&[], format!(" {PLAIN_PACE}"))),
+        HealthCheck::Tcp => Ok((&[], format!(" {PLAIN_CHECK_TIMING}"))),
         HealthCheck::Readyz => Ok((
             &["option httpchk GET /readyz", "http-check expect status 200"],
-            format!(" check-ssl verify none {TLS_PACE}"),
+            format!(" check-ssl verify none {TLS_CHECK_TIMING}"),
         )),
         HealthCheck::Etcd => Ok((
             &[
                 "option httpchk GET /health",
                 r#"http-check expect rstring '"health"\s*:\s*"true"'"#,
             ],
-            format!(" port {ETCD_HEALTH_PORT} {PLAIN_PACE}"),
+            format!(" port {ETCD_HEALTH_PORT} {PLAIN_CHECK_TIMING}"),
         )),
     }
 }
 
 fn server(frontend: &str, backend: &Backend, options: &str) -> Result<String, Problem> {
-    let name = word(
+    let name = valid_name(
         &format!("{frontend}.backends"),
         &backend.name,
         b"._-",
@@ -186,7 +186,7 @@ fn check_unique(order: &ConfigureLoadBalancer) -> Result<(), Problem> {
         let mut servers = BTreeSet::new();
         for backend in &frontend.backends {
             if !servers.insert(&backend.name) {
-                let what = format!("the backend {:?} is there twice", backend.name);
+                let what = format!("the backend {:?} is listed twice", backend.name);
                 return Err(invalid(&frontend.name, what));
             }
         }
@@ -195,22 +195,22 @@ fn check_unique(order: &ConfigureLoadBalancer) -> Result<(), Problem> {
 }
 
 fn proxy_name(name: &str) -> Result<&str, Problem> {
-    // Upper case alone is HAProxy's own: GLOBAL, MASTER, FRONTEND, BACKEND.
+    // HAProxy reserves upper-case names such as GLOBAL, MASTER, FRONTEND and BACKEND.
     if name.chars().any(|character| character.is_ascii_lowercase()) {
-        return word("frontends", name, b"._-", MAX_NAME);
+        return valid_name("frontends", name, b"._-", MAX_NAME);
     }
     Err(invalid(
         "frontends",
-        format!("{name:?} holds no lower-case letter"),
+        format!("{name:?} must contain a lower-case letter"),
     ))
 }
 
-/// Letters, digits and the given further characters; begins with a letter or digit.
-fn word<'a>(
+/// Accepts letters, digits and the `extra` characters. The first character must be a letter or a digit.
+fn valid_name<'a>(
     field: &str,
     text: &'a str,
-    further: &[u8],
-    longest: usize,
+    extra: &[u8],
+    max_len: usize,
 ) -> Result<&'a str, Problem> {
     let begins = text
         .bytes()
@@ -218,28 +218,28 @@ fn word<'a>(
         .is_some_and(|b| b.is_ascii_alphanumeric());
     let plain = text
         .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || further.contains(&byte));
-    if begins && plain && text.len() <= longest {
+        .all(|byte| byte.is_ascii_alphanumeric() || extra.contains(&byte));
+    if begins && plain && text.len() <= max_len {
         return Ok(text);
     }
     let shown: String = text.chars().take(100).collect();
-    Err(invalid(field, format!("{shown:?} cannot be a name")))
+    Err(invalid(field, format!("{shown:?} is not a valid name")))
 }
 
-/// The name rule that the runtime socket's commands rely on.
+/// Whether the name is safe to use in a command on the runtime socket.
 pub fn is_server_name(name: &str) -> bool {
-    word("", name, b"._-", MAX_NAME).is_ok()
+    valid_name("", name, b"._-", MAX_NAME).is_ok()
 }
 
 fn port(field: &str, port: u32) -> Result<u16, Problem> {
     u16::try_from(port)
         .ok()
         .filter(|port| *port != 0)
-        .ok_or_else(|| invalid(field, format!("{port} is no port")))
+        .ok_or_else(|| invalid(field, format!("{port} is not a valid port")))
 }
 
 fn invalid(field: &str, what: impl Into<String>) -> Problem {
     Problem::new("load-balancer-invalid", what)
         .at(field)
-        .next("correct the load balancer's section of the cluster file")
+        .next("correct the loadBalancer section of the cluster file")
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 type Server<'a> = (&'a str, &'a str);
 
-/// Servers to take out ahead of a reload. Those stay whose proxy would be left without one that is up: a moment without any backend is
-/// worse than a connection to an old one.
+/// The servers to disable before a reload. They stay enabled if their proxy would have no healthy server left, because a moment without any
+/// backend is worse than a connection to an old one.
 pub fn retired(rows: &[Row], order: &ConfigureLoadBalancer) -> Vec<(String, String)> {
     let ordered = ordered(order);
     let stays_up = |proxy: &str| {
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_before_the_reload() {
+    fn removed_servers_are_retired_only_if_another_is_up() {
         for (servers, wanted, out) in [
             (vec![("n1", "UP"), ("n2", "UP")], vec!["n1"], vec!["n2"]),
             (
@@ -96,7 +96,7 @@ mod tests {
             (vec![("n1", "DOWN"), ("n2", "UP")], vec!["n1"], vec![]),
             (vec![("n1", "UP"), ("n2", "UP")], vec!["n3"], vec![]),
             (vec![("n1", "UP")], vec!["n1"], vec![]),
-            // A front end that goes leaves its connections to end by themselves.
+            // The connections of a removed frontend are left to close on their own.
             (vec![("n1", "UP"), ("n2", "UP")], vec![], vec![]),
             (
                 vec![("n1", "UP"), ("n2;shutdown", "UP")],
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_running_process_has_it() {
+    fn compares_running_servers_with_the_order() {
         let running = rows(&[("n1", "UP"), ("n2", "DOWN")]);
         assert!(serves_exactly(&running, &order(&["n2", "n1"])));
         assert!(!serves_exactly(&running, &order(&["n1"])));

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_else_wrote_outlives_changes_of_quorates_own() {
+    fn the_administrators_file_is_never_rotated_out() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("haproxy.cfg");
         keep(&file, b"written by hand").unwrap();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_administrators_file_comes_back_with_its_mode() {
+    fn the_administrators_file_is_restored_with_its_mode() {
         use std::os::unix::fs::MetadataExt;
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("haproxy.cfg");
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_symbolic_link_comes_back_as_a_link() {
+    fn a_symbolic_link_is_restored_as_a_link() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("haproxy.cfg");
         std::fs::write(folder.path().join("managed.cfg"), "mine").unwrap();

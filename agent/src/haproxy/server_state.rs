@@ -2,41 +2,41 @@
 //! machine that is busy for half a second, as during the reload, fails the first check of every server, which would cut all client
 //! connections. With the saved state it takes several failures in a row, as usual.
 
-use super::{CONFIG_FILE as CONFIGURATION, STATE_FILE, socket};
+use super::{CONFIG_FILE, STATE_FILE, socket};
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Problem};
 use std::collections::HashMap;
 
-/// The format's version alone: nothing is known.
-const NOTHING: &str = "1\n";
+/// A state file with only the format version and no servers.
+const EMPTY_STATE: &str = "1\n";
 
-/// Ahead of a reload. Best effort: without it a server is down at its first failed check.
+/// Saves the state before a reload. A failure is only logged; a server is then marked down at its first failed check.
 pub async fn keep(paths: &Paths, order: &ConfigureLoadBalancer) {
     let kept = match socket::ask(paths, "show servers state").await {
-        Ok(known) => files::write_atomic(
+        Ok(state) => files::write_atomic(
             &paths.at(STATE_FILE),
-            carried(&known, order).as_bytes(),
+            unchanged_state(&state, order).as_bytes(),
             0o644,
         ),
         Err(problem) => Err(problem),
     };
     if let Err(problem) = kept {
-        tracing::warn!(%problem, "{CONFIGURATION} takes over without the servers' health");
+        tracing::warn!(%problem, "cannot save HAProxy's server state; reloading {CONFIG_FILE} without it");
     }
 }
 
-/// After it: what was true then must not count at a later start.
+/// Clears the state after the reload, so that a later start does not use stale health.
 pub fn forget(paths: &Paths) -> Result<(), Problem> {
-    files::write_atomic(&paths.at(STATE_FILE), NOTHING.as_bytes(), 0o644)
+    files::write_atomic(&paths.at(STATE_FILE), EMPTY_STATE.as_bytes(), 0o644)
 }
 
-/// Of servers that stay as they are. HAProxy would take more than the health from this: a port in place of the configured one, and that a
-/// server is drained.
-fn carried(known: &str, order: &ConfigureLoadBalancer) -> String {
-    let mut lines = known.lines().filter(|line| !line.is_empty());
+/// Keeps only the state of unchanged servers. Besides health, HAProxy would restore the old port in place of the configured one, and the
+/// drained state.
+fn unchanged_state(state: &str, order: &ConfigureLoadBalancer) -> String {
+    let mut lines = state.lines().filter(|line| !line.is_empty());
     let (Some("1"), Some(header)) = (lines.next(), lines.next()) else {
-        return NOTHING.to_owned();
+        return EMPTY_STATE.to_owned();
     };
     let columns = header.trim_start_matches("# ").split(' ');
     let columns: HashMap<&str, usize> = columns.zip(0..).collect();
@@ -57,7 +57,7 @@ fn carried(known: &str, order: &ConfigureLoadBalancer) -> String {
         get("srv_admin_state") == Some("0") && backend().is_some_and(same)
     };
     let stays = lines.filter(stays).map(|line| format!("{line}\n"));
-    format!("{NOTHING}{header}\n{}", stays.collect::<String>())
+    format!("{EMPTY_STATE}{header}\n{}", stays.collect::<String>())
 }
 
 #[cfg(test)]
@@ -66,7 +66,7 @@ mod tests {
     use quorate_proto::v1::Frontend;
 
     /// As HAProxy 2.6 prints it.
-    const KNOWN: &str = "\
+    const STATE: &str = "\
 1
 # be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight srv_iweight srv_time_since_last_change srv_check_status srv_check_result srv_check_health srv_check_state srv_agent_state bk_f_forced_id srv_f_forced_id srv_fqdn srv_port srvrecord srv_use_ssl srv_check_port srv_check_addr srv_agent_addr srv_agent_port
 3 api 1 n1 10.0.0.1 2 0 1 1 2 15 3 3 6 0 0 0 - 6443 - 0 0 - - 0
@@ -94,13 +94,13 @@ mod tests {
     }
 
     #[test]
-    fn health_is_carried_and_nothing_else() {
+    fn only_unchanged_servers_keep_their_state() {
         let api = front(
             "api",
             &[
                 ("n1", "10.0.0.1", 6443),
                 ("n2", "10.0.0.2", 6443),
-                // Was drained, has another port, has another address; n6 goes.
+                // n3 was drained, n4 has a new port, n5 has a new address, and n6 is removed.
                 ("n3", "10.0.0.3", 6443),
                 ("n4", "10.0.0.4", 6444),
                 ("n5", "10.0.0.55", 6443),
@@ -110,16 +110,16 @@ mod tests {
             frontends: vec![api, front("web", &[("w1", "w1.test", 80)])],
             ..ConfigureLoadBalancer::default()
         };
-        let carried = carried(KNOWN, &order);
-        let expected: Vec<&str> = KNOWN.lines().take(4).chain(KNOWN.lines().nth(8)).collect();
-        assert_eq!(carried.lines().collect::<Vec<_>>(), expected);
+        let unchanged_state = unchanged_state(STATE, &order);
+        let expected: Vec<&str> = STATE.lines().take(4).chain(STATE.lines().nth(8)).collect();
+        assert_eq!(unchanged_state.lines().collect::<Vec<_>>(), expected);
     }
 
     #[test]
-    fn another_format_says_nothing() {
+    fn an_unknown_format_yields_an_empty_state() {
         let order = ConfigureLoadBalancer::default();
-        for known in ["", "Unknown command.\n", "2\n# be_id\n", "1\n"] {
-            assert_eq!(carried(known, &order), NOTHING, "{known:?}");
+        for state in ["", "Unknown command.\n", "2\n# be_id\n", "1\n"] {
+            assert_eq!(unchanged_state(state, &order), EMPTY_STATE, "{state:?}");
         }
     }
 }

@@ -9,26 +9,26 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 pub const SOCKET: &str = "/run/haproxy/admin.sock";
-/// It answers from memory.
-const WITHIN: Duration = Duration::from_secs(1);
-/// A table of some thousand servers.
+/// HAProxy responds from memory.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Enough for a table of several thousand servers.
 const MAX_ANSWER: u64 = 4 * 1024 * 1024;
 
-/// The table of what the running process serves.
+/// The proxies and servers of the running process.
 pub async fn stats(paths: &Paths) -> Result<Vec<Row>, Problem> {
     let table = ask(paths, "show stat").await?;
     stats::parse(&table).ok_or_else(|| {
         Problem::new(
             "haproxy-unreadable",
-            "cannot read HAProxy's table of servers",
+            "cannot parse HAProxy's server statistics",
         )
         .at(SOCKET)
-        .because("a version of HAProxy that this agent does not know")
-        .next("haproxy -v, on the node")
+        .because("the agent does not support this version of HAProxy")
+        .next("check the version with `haproxy -v` on the node")
     })
 }
 
-/// The process that answers; a reload brings another one.
+/// The ID of the process that serves the socket. It changes with every reload.
 pub async fn process(paths: &Paths) -> Result<u32, Problem> {
     let info = ask(paths, "show info").await?;
     info.lines()
@@ -39,7 +39,7 @@ pub async fn process(paths: &Paths) -> Result<u32, Problem> {
         })
 }
 
-/// Sends one command. It must hold no line break and no semicolon, which begin another one.
+/// Sends one command. It must not contain a line break or a semicolon, which would start another command.
 pub async fn ask(paths: &Paths, command: &str) -> Result<String, Problem> {
     let work = async {
         let mut stream = UnixStream::connect(paths.at(SOCKET)).await?;
@@ -48,19 +48,21 @@ pub async fn ask(paths: &Paths, command: &str) -> Result<String, Problem> {
         stream.take(MAX_ANSWER).read_to_end(&mut answer).await?;
         Ok::<_, Error>(String::from_utf8_lossy(&answer).into_owned())
     };
-    match tokio::time::timeout(WITHIN, work).await {
+    match tokio::time::timeout(TIMEOUT, work).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(silent(format!("HAProxy does not answer: {error}"))),
-        Err(_) => Err(silent(format!(
-            "HAProxy did not answer within {} ms",
-            WITHIN.as_millis()
+        Ok(Err(error)) => Err(unreachable(format!(
+            "cannot reach HAProxy's runtime socket: {error}"
+        ))),
+        Err(_) => Err(unreachable(format!(
+            "HAProxy did not respond within {} ms",
+            TIMEOUT.as_millis()
         ))),
     }
 }
 
-fn silent(what: String) -> Problem {
+fn unreachable(what: String) -> Problem {
     Problem::new("haproxy-down", what)
         .at(SOCKET)
-        .because("haproxy.service does not run")
+        .because("haproxy.service is not running")
         .next("quorate logs NODE haproxy")
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-/// One proxy or one server of it.
+/// One proxy, or one of its servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     pub proxy: String,
@@ -16,9 +16,8 @@ pub struct Row {
     total: u64,
 }
 
-/// HAProxy's number for rows that are servers.
+/// The values of the `type` column for servers and frontends.
 const SERVER: &str = "2";
-/// And for front ends.
 const FRONTEND: &str = "0";
 
 impl Row {
@@ -30,18 +29,18 @@ impl Row {
         self.kind == FRONTEND
     }
 
-    /// Connections now, and since the process started.
+    /// The number of current connections, and the total since the process started.
     pub fn connections(&self) -> (u32, u64) {
         (self.current, self.total)
     }
 
-    /// Takes traffic, and a check has said so: a server counts as up from its start to its first check.
+    /// Whether the server takes traffic and has passed a check. HAProxy itself reports a server as up before its first check.
     pub fn is_up(&self) -> bool {
         let checked = !matches!(self.check_status.as_str(), "" | "INI" | "UNK");
         (self.status.starts_with("UP") && checked) || self.status == "no check"
     }
 
-    /// "DOWN: L4CON Connection refused".
+    /// The status with the last check's result, such as "DOWN: L4CON Connection refused".
     pub fn detail(&self) -> String {
         let check = [self.check_status.as_str(), self.check_detail.as_str()]
             .into_iter()
@@ -81,11 +80,11 @@ pub fn parse(table: &str) -> Option<Vec<Row>> {
             proxy: get("pxname"),
             server: get("svname"),
             status: get("status"),
-            // A star marks a check that is under way.
+            // An asterisk marks a check in progress.
             check_status: get("check_status").trim_start_matches("* ").to_owned(),
             check_detail: last,
             kind: get("type"),
-            // Absent for rows that count nothing.
+            // These columns are empty in rows without counters.
             current: get("scur").parse().unwrap_or_default(),
             total: get("stot").parse().unwrap_or_default(),
         }
@@ -93,7 +92,7 @@ pub fn parse(table: &str) -> Option<Vec<Row>> {
     Some(rows.collect())
 }
 
-/// Splits at commas; a field in quotes may hold commas, and quotes as pairs.
+/// Splits a CSV line. A quoted field may contain commas and doubled quotes.
 fn fields(line: &str) -> Vec<String> {
     let mut fields = vec![String::new()];
     let mut quoted = false;
@@ -135,7 +134,7 @@ api,BACKEND,0,UP,1,,,,,
 ";
 
     #[test]
-    fn servers_with_their_state() {
+    fn parses_server_states() {
         let rows = parse(TABLE).unwrap();
         assert_eq!(rows.len(), 8);
         let servers: Vec<(&str, bool, String)> = rows
@@ -160,7 +159,7 @@ api,BACKEND,0,UP,1,,,,,
     }
 
     #[test]
-    fn front_ends_with_their_connections() {
+    fn parses_frontend_connections() {
         let table = "# pxname,svname,scur,stot,status,type,check_status\napi,FRONTEND,3,4000000000000,OPEN,0,\napi,n1,2,9,UP,2,L7OK\napi,BACKEND,2,9,UP,1,\n";
         let rows = parse(table).unwrap();
         let fronts: Vec<_> = rows.iter().filter(|row| row.is_frontend()).collect();
@@ -169,7 +168,7 @@ api,BACKEND,0,UP,1,,,,,
     }
 
     #[test]
-    fn anything_else_is_no_table() {
+    fn other_output_is_rejected() {
         for text in [
             "",
             "Unknown command.",

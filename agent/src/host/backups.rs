@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_symbolic_link_comes_back_as_a_link() {
+    fn a_symbolic_link_is_restored_as_a_link() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("config.toml");
         std::fs::write(folder.path().join("managed.toml"), "mine").unwrap();

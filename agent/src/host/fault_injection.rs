@@ -7,26 +7,26 @@ use std::cell::RefCell;
 use std::panic::resume_unwind;
 use std::path::Path;
 
-/// Plays a command line with its input. `None`: there is no such program.
+/// Fakes a command line with its input. `None` means that the program does not exist.
 pub type Play = Box<dyn FnMut(&[&str], &str) -> Option<Output>>;
 
 /// Answers a request to a TCP port of the machine. `None` means that nothing listens there.
 pub type Serve = Box<dyn Fn(u16, &str) -> Option<String>>;
 
 pub struct Programs {
-    /// Whether a command line changes nothing, and so is no effect.
+    /// Whether a command line is read-only and therefore does not count as an effect.
     pub only_reads: fn(&[&str]) -> bool,
     pub play: Play,
 }
 
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// In their order; the last one did not happen if the order was killed.
+    /// The effects in order. If the order was killed, the last one did not happen.
     pub effects: Vec<String>,
     pub killed: bool,
 }
 
-struct Trial {
+struct Injection {
     programs: Programs,
     servers: Option<Serve>,
     killed_at: Option<usize>,
@@ -34,13 +34,13 @@ struct Trial {
 }
 
 thread_local! {
-    static TRIAL: RefCell<Option<Trial>> = const { RefCell::new(None) };
+    static INJECTION: RefCell<Option<Injection>> = const { RefCell::new(None) };
 }
 
-/// `killed_at`: the number of the effect that does not happen any more, the first of which is 0.
+/// Starts injection. The order is killed just before the effect with the zero-based index `killed_at`.
 pub fn begin(programs: Programs, killed_at: Option<usize>) {
     let seen = Seen::default();
-    TRIAL.set(Some(Trial {
+    INJECTION.set(Some(Injection {
         programs,
         servers: None,
         killed_at,
@@ -50,26 +50,29 @@ pub fn begin(programs: Programs, killed_at: Option<usize>) {
 
 /// Also replaces plain HTTP servers and TLS handshakes, until [`end`].
 pub fn fake_servers(serve: Serve) {
-    TRIAL.with_borrow_mut(|trial| trial.as_mut().expect("begun").servers = Some(serve));
+    INJECTION.with_borrow_mut(|injection| injection.as_mut().expect("begun").servers = Some(serve));
 }
 
 /// The fake server's answer, or `None` if servers are real.
 pub fn server(port: u16, request: &str) -> Option<Result<String, Problem>> {
-    let answer =
-        TRIAL.with_borrow(|trial| Some(trial.as_ref()?.servers.as_ref()?(port, request)))?;
+    let answer = INJECTION
+        .with_borrow(|injection| Some(injection.as_ref()?.servers.as_ref()?(port, request)))?;
     Some(answer.ok_or_else(|| Problem::new("no-answer", format!("port {port} is closed"))))
 }
 
 pub fn end() -> Seen {
-    TRIAL.take().map(|trial| trial.seen).unwrap_or_default()
+    INJECTION
+        .take()
+        .map(|injection| injection.seen)
+        .unwrap_or_default()
 }
 
-/// Said ahead of each effect on the machine or its cluster.
+/// Must be called before each effect on the machine or its cluster.
 pub fn effect(what: String) -> Result<(), Problem> {
-    let killed = TRIAL.with_borrow_mut(|trial| {
-        let Some(Trial {
+    let killed = INJECTION.with_borrow_mut(|injection| {
+        let Some(Injection {
             killed_at, seen, ..
-        }) = trial
+        }) = injection
         else {
             return Ok(false);
         };
@@ -81,13 +84,13 @@ pub fn effect(what: String) -> Result<(), Problem> {
         Ok(seen.killed)
     })?;
     match killed {
-        // Not by a result, which an order may take for a step that failed, and go on.
+        // Unwind, because an order might treat an error as a failed step and continue.
         true => resume_unwind(Box::new("killed")),
         false => Ok(()),
     }
 }
 
-/// What is not there is not removed.
+/// Records a removal as an effect, unless the path does not exist.
 pub fn removal(path: &Path) -> Result<(), Problem> {
     match path.symlink_metadata() {
         Ok(_) => effect(format!("remove {}", path.display())),
@@ -95,7 +98,7 @@ pub fn removal(path: &Path) -> Result<(), Problem> {
     }
 }
 
-/// `None`: the program is to be started in earnest.
+/// Returns the fake program's output, or `None` if the real program must run.
 pub fn program(
     name: &str,
     arguments: &[String],
@@ -103,16 +106,16 @@ pub fn program(
 ) -> Option<Result<Output, Problem>> {
     let mut words = vec![name];
     words.extend(arguments.iter().map(String::as_str));
-    let only_reads = TRIAL.with_borrow(|trial| {
-        let programs = &trial.as_ref()?.programs;
+    let only_reads = INJECTION.with_borrow(|injection| {
+        let programs = &injection.as_ref()?.programs;
         Some((programs.only_reads)(&words))
     })?;
     if !only_reads && let Err(killed) = effect(words.join(" ")) {
         return Some(Err(killed));
     }
     let input = String::from_utf8_lossy(input.unwrap_or_default());
-    TRIAL.with_borrow_mut(|trial| {
-        let output = (trial.as_mut()?.programs.play)(&words, &input);
+    INJECTION.with_borrow_mut(|injection| {
+        let output = (injection.as_mut()?.programs.play)(&words, &input);
         let missing = || Problem::new("tool-missing", format!("cannot start {name}"));
         Some(output.ok_or_else(missing))
     })

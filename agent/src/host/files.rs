@@ -1,4 +1,4 @@
-//! Durable file writes: temporary file, fsync, rename, fsync of the folder.
+//! Writes files durably: write a temporary file, fsync it, rename it, and fsync the directory.
 
 #[cfg(test)]
 pub mod testing;
@@ -37,7 +37,7 @@ pub fn read_text(path: &Path) -> Result<String, Problem> {
     fs::read_to_string(path).map_err(|error| io("read", path, &error))
 }
 
-/// Replaces the file at once or not at all; makes missing folders (0755, or 0700 under a 0600 file).
+/// Replaces the file atomically. Creates missing directories with mode 0755, or 0700 for a private file.
 pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Problem> {
     #[cfg(test)]
     fault_injection::effect(format!("write {}", path.display()))?;
@@ -46,11 +46,11 @@ pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Proble
     replace(path, content, mode, None)
 }
 
-/// [`write_atomic`] with mode and owner of a file that is there already, often the one that is replaced.
+/// Like [`write_atomic`], but copies the mode and owner of an existing file, often the one being replaced.
 pub fn write_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Problem> {
     #[cfg(test)]
     fault_injection::effect(format!("write {}", path.display()))?;
-    let meta = fs::metadata(like).map_err(|error| io("look at", like, &error))?;
+    let meta = fs::metadata(like).map_err(|error| io("stat", like, &error))?;
     replace(path, content, meta.mode() & 0o7777, Some(&meta))
 }
 
@@ -69,11 +69,11 @@ fn replace(
         .tempfile_in(folder)
         .map_err(fail)?;
     file.write_all(content).map_err(fail)?;
-    // The owner first: the mode may let a group in.
+    // Set the owner first, because the mode may grant access to the group.
     if let Some(owner) = owner {
         fchown(file.as_file(), Some(owner.uid()), Some(owner.gid())).map_err(fail)?;
     }
-    // The builder's mode passes through the umask; the asked mode is exact.
+    // The umask applies to the builder's mode, so the requested mode is set explicitly.
     file.as_file()
         .set_permissions(fs::Permissions::from_mode(mode))
         .map_err(fail)?;
@@ -162,9 +162,9 @@ pub fn remove(path: &Path) -> Result<(), Problem> {
     }
 }
 
-/// A folder with all in it, durably, with owners and modes. The target must not be there.
+/// Copies a directory recursively and durably, with owners and modes. The target must not exist.
 pub fn copy_tree(from: &Path, to: &Path) -> Result<(), Problem> {
-    let meta = fs::metadata(from).map_err(|error| io("look at", from, &error))?;
+    let meta = fs::metadata(from).map_err(|error| io("stat", from, &error))?;
     fs::create_dir(to).map_err(|error| io("create", to, &error))?;
     for entry in fs::read_dir(from).map_err(|error| io("read", from, &error))? {
         let entry = entry.map_err(|error| io("read", from, &error))?;
@@ -175,27 +175,27 @@ pub fn copy_tree(from: &Path, to: &Path) -> Result<(), Problem> {
         }
         fs::copy(&source, &target).map_err(|error| io("copy", &source, &error))?;
         let file = File::open(&target).map_err(|error| io("read", &target, &error))?;
-        own_like(&file, &source)?;
+        copy_owner(&file, &source)?;
         file.sync_all()
             .map_err(|error| io("sync", &target, &error))?;
     }
     let folder = File::open(to).map_err(|error| io("read", to, &error))?;
-    own_like(&folder, from)?;
+    copy_owner(&folder, from)?;
     folder
         .set_permissions(fs::Permissions::from_mode(meta.mode() & 0o7777))
         .map_err(|error| io("set the mode of", to, &error))?;
     sync_folder(to)
 }
 
-/// Has the disk keep what another program has written: a file, or a folder with all in it. Until it does so by itself, up to half a minute
-/// later, a power cut would leave empty files.
+/// Syncs a file or directory tree that another program wrote. The kernel may take 30 s to do so, and a power failure in that time would
+/// leave empty files.
 pub fn flush(path: &Path) -> Result<(), Problem> {
     // The directory itself may be a link to another disk.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    for part in below(&path)? {
+    for part in walk(&path)? {
         match File::open(&part).and_then(|it| it.sync_all()) {
             Ok(()) => {}
-            // Only there for a moment.
+            // The file was temporary.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(io("sync", &part, &error)),
         }
@@ -203,18 +203,18 @@ pub fn flush(path: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Files and folders, itself among them. A link is kept with its folder.
-fn below(path: &Path) -> Result<Vec<PathBuf>, Problem> {
+/// The files and directories in a tree, including its root. Symbolic links are skipped; they are synced with their directory.
+fn walk(path: &Path) -> Result<Vec<PathBuf>, Problem> {
     let kind = match fs::symlink_metadata(path) {
         Ok(meta) => meta.file_type(),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(io("look at", path, &error)),
+        Err(error) => return Err(io("stat", path, &error)),
     };
     let mut parts = Vec::new();
     if kind.is_dir() {
         for entry in fs::read_dir(path).map_err(|error| io("read", path, &error))? {
             let entry = entry.map_err(|error| io("read", path, &error))?;
-            parts.extend(below(&entry.path())?);
+            parts.extend(walk(&entry.path())?);
         }
     }
     if kind.is_dir() || kind.is_file() {
@@ -223,7 +223,7 @@ fn below(path: &Path) -> Result<Vec<PathBuf>, Problem> {
     Ok(parts)
 }
 
-/// Held until the value is dropped, against every other process too. For a few file operations, so that waiting for it needs no bound.
+/// Locks a file against all processes until the value is dropped. Hold it only for a few file operations: waiting has no timeout.
 pub fn lock(place: &Path) -> Result<Flock<File>, Problem> {
     make_folder(place.parent().unwrap_or(Path::new("/")), 0o700)?;
     let file = File::options()
@@ -236,9 +236,10 @@ pub fn lock(place: &Path) -> Result<Flock<File>, Problem> {
         .map_err(|(_, errno)| io("lock", place, &errno.into()))
 }
 
-fn own_like(file: &File, like: &Path) -> Result<(), Problem> {
-    let meta = fs::metadata(like).map_err(|error| io("look at", like, &error))?;
-    fchown(file, Some(meta.uid()), Some(meta.gid())).map_err(|error| io("give away", like, &error))
+fn copy_owner(file: &File, like: &Path) -> Result<(), Problem> {
+    let meta = fs::metadata(like).map_err(|error| io("stat", like, &error))?;
+    fchown(file, Some(meta.uid()), Some(meta.gid()))
+        .map_err(|error| io("set the owner of", like, &error))
 }
 
 fn sync_folder(folder: &Path) -> Result<(), Problem> {
@@ -253,7 +254,7 @@ fn io(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
     if error.kind() == ErrorKind::StorageFull {
         return problem
             .because("the disk is full")
-            .next("free space; the order is then tried again");
+            .next("free some disk space; the step is retried automatically");
     }
     if error.kind() == ErrorKind::ReadOnlyFilesystem {
         return problem.because("the file system is read-only");
@@ -261,7 +262,7 @@ fn io(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
     problem
 }
 
-/// The nearest folder that is there: what will be made below it lies on the same file system.
+/// The nearest existing directory, which is on the file system where `path` would be created.
 pub fn nearest_existing(path: PathBuf) -> PathBuf {
     path.ancestors()
         .find(|folder| folder.is_dir())

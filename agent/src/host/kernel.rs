@@ -31,7 +31,7 @@ impl Module {
         }
     }
 
-    /// The check that a user may name as ignorable; for the bridge the one that kubeadm had.
+    /// The name of the check in `ignorePreflightErrors`. The bridge check has the name that kubeadm used.
     pub fn check(self) -> &'static str {
         match self {
             Module::Overlay => "KernelModule-overlay",
@@ -39,7 +39,7 @@ impl Module {
         }
     }
 
-    /// Loaded, built in, or shared by the machine that this host runs on.
+    /// Whether the module is loaded, built in, or provided by the host of this container.
     pub fn active(self, paths: &Paths) -> bool {
         match self {
             Module::Overlay => {
@@ -53,7 +53,7 @@ impl Module {
 
 pub const BRIDGE_CHECK: &str = "FileContent--proc-sys-net-bridge-bridge-nf-call-iptables";
 
-/// Key as a path below /proc/sys -> value.
+/// Each key, as a path below /proc/sys, with its value.
 pub const SYSCTLS: [(&str, &str); 4] = [
     ("net/ipv4/ip_forward", "1"),
     ("net/ipv6/conf/all/forwarding", "1"),
@@ -105,13 +105,13 @@ async fn load(context: &Context, module: Module, ignored: &[String]) -> Result<(
     };
     if is_ignored(ignored, module.check()) {
         context.say(format!(
-            "the kernel module {name} cannot be loaded; ignored as asked ({})",
+            "cannot load the kernel module {name}; continuing because ignorePreflightErrors covers {}",
             module.check()
         ));
         return Ok(());
     }
     Err(unavailable(module).because(format!(
-        "the running kernel lacks it, or this host may not load modules: {refusal}"
+        "the running kernel does not have it, or this host is not allowed to load modules: {refusal}"
     )))
 }
 
@@ -123,7 +123,7 @@ pub fn unavailable(module: Module) -> Problem {
     )
     .at(name)
     .next(format!(
-        "install a kernel with {name} and reboot, or name {} in ignore_preflight_errors",
+        "install a kernel with {name} and reboot, or add {} to ignorePreflightErrors",
         module.check()
     ))
 }
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn sets_what_differs_and_then_nothing() {
+    async fn sets_only_differing_values_and_is_idempotent() {
         let root = host(&[
             ("net/ipv4/ip_forward", "0\n"),
             ("net/bridge/bridge-nf-call-iptables", "1\n"),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_module_is_active_when_what_it_gives_is_there() {
+    fn a_module_is_active_when_its_feature_is_present() {
         let root = host(&[]);
         let paths = Paths::under(root.path());
         assert!(Module::Overlay.active(&paths));

@@ -13,9 +13,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Before the name of a staged file. Hidden, so that nothing takes it for a certificate in use.
+/// The name prefix of staged files. They are hidden so that nothing mistakes them for certificates in use.
 const STAGED: &str = ".quorate-next.";
-/// Every folder with pairs that are replaced, below the root.
+/// The directories that hold replaceable pairs.
 const FOLDERS: [&str; 3] = [
     "/etc/kubernetes/pki",
     "/etc/kubernetes/pki/etcd",
@@ -29,7 +29,7 @@ pub struct Pair {
     stem: String,
 }
 
-/// What changes on disk, in this order. A test is killed ahead of each.
+/// The changes on disk, in order. Tests interrupt the installation before each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
     StageKey,
@@ -54,7 +54,7 @@ impl Pair {
         self.folder.join(format!("{}.key", self.stem))
     }
 
-    /// Both texts as they are now; a missing file is empty.
+    /// Reads the certificate and the key. A missing file reads as empty.
     pub fn read(&self) -> Result<(String, Zeroizing<String>), Problem> {
         let text = |path: &Path| {
             files::read_optional(path)
@@ -68,7 +68,7 @@ impl Pair {
         Pair::new(self.folder.clone(), &format!("{STAGED}{}", self.stem))
     }
 
-    /// Replaces the pair. Files that are there keep mode and owner; a new key is given to who may read it by `own`.
+    /// Replaces the pair. Existing files keep their mode and owner. `own` sets the owner of the new key.
     pub fn install(
         &self,
         paths: &Paths,
@@ -76,7 +76,7 @@ impl Pair {
         key: &str,
         own: impl Fn(&Path) -> Result<(), Problem>,
     ) -> Result<(), Problem> {
-        let _alone = lock(paths)?;
+        let _lock = lock(paths)?;
         self.complete()?;
         self.install_until(certificate, key, own, |_| Ok(()))
     }
@@ -86,26 +86,26 @@ impl Pair {
         certificate: &str,
         key: &str,
         own: impl Fn(&Path) -> Result<(), Problem>,
-        ahead: impl Fn(Effect) -> Result<(), Problem>,
+        before: impl Fn(Effect) -> Result<(), Problem>,
     ) -> Result<(), Problem> {
         let staged = self.staged();
-        ahead(Effect::StageKey)?;
+        before(Effect::StageKey)?;
         stage(&staged.key(), &self.key(), key, 0o600)?;
         own(&staged.key())?;
-        ahead(Effect::StageCertificate)?;
+        before(Effect::StageCertificate)?;
         stage(
             &staged.certificate(),
             &self.certificate(),
             certificate,
             0o644,
         )?;
-        ahead(Effect::PlaceKey)?;
+        before(Effect::PlaceKey)?;
         files::rename(&staged.key(), &self.key())?;
-        ahead(Effect::PlaceCertificate)?;
+        before(Effect::PlaceCertificate)?;
         files::rename(&staged.certificate(), &self.certificate())
     }
 
-    /// Finishes what was cut short once the new key had its place; takes back what was cut short before.
+    /// Completes an interrupted installation if the new key is already in place, and otherwise rolls it back.
     fn complete(&self) -> Result<(), Problem> {
         let staged = self.staged();
         let (next, _) = staged.read()?;
@@ -125,18 +125,18 @@ fn stage(staged: &Path, present: &Path, text: &str, mode: u32) -> Result<(), Pro
     }
 }
 
-/// Whether an installation was cut short; costs a look into three folders.
+/// Whether an installation was interrupted. This lists three directories.
 pub fn unfinished(paths: &Paths) -> bool {
     !interrupted(paths).is_empty()
 }
 
-/// Completes every pair of this node whose installation was cut short.
+/// Completes every interrupted installation on this node.
 pub fn complete_all(paths: &Paths) -> Result<(), Problem> {
     if !unfinished(paths) {
         return Ok(());
     }
-    // Looked for again under the lock: an order beside this one may just be installing.
-    let _alone = lock(paths)?;
+    // Check again under the lock, because a concurrent order may be installing a pair.
+    let _lock = lock(paths)?;
     interrupted(paths).iter().try_for_each(Pair::complete)
 }
 
@@ -160,7 +160,7 @@ fn interrupted(paths: &Paths) -> Vec<Pair> {
     pairs
 }
 
-/// One installation at a time.
+/// Serializes installations.
 fn lock(paths: &Paths) -> Result<Flock<File>, Problem> {
     files::lock(&paths.state().join("pairs.lock"))
 }
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn killed_ahead_of_each_effect_the_pair_is_whole_again() {
+    fn the_pair_is_repaired_after_a_kill_before_any_effect() {
         for (number, effect) in EFFECTS.into_iter().enumerate() {
             let root = tempfile::tempdir().unwrap();
             let paths = Paths::under(root.path());
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn installed_again_after_a_kill() {
+    fn a_pair_can_be_installed_after_a_kill() {
         for effect in EFFECTS {
             let root = tempfile::tempdir().unwrap();
             let paths = Paths::under(root.path());
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_staged_pair_of_another_key_is_taken_back() {
+    fn a_staged_certificate_for_another_key_is_discarded() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let pair = Pair::new(paths.at(FOLDERS[2]), "peer");

@@ -15,7 +15,7 @@ pub fn boot_id(paths: &Paths) -> String {
     read_trimmed(paths, "/proc/sys/kernel/random/boot_id")
 }
 
-/// Unreadable is unknown, which is empty.
+/// Returns an empty string, which means unknown, if the file cannot be read.
 pub fn read_trimmed(paths: &Paths, path: &str) -> String {
     fs::read_to_string(paths.at(path))
         .map(|text| text.trim().to_owned())

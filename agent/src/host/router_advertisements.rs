@@ -8,12 +8,12 @@ use crate::context::Context;
 use quorate_proto::v1::Problem;
 
 const ROUTES: &str = "/proc/net/ipv6_route";
-/// The kernel does not listen; a program may do so in its place.
+/// The kernel ignores advertisements. A user-space program may handle them instead.
 const NEVER: &[u8] = b"0";
-/// It listens although it forwards.
+/// The kernel accepts advertisements even when forwarding is enabled.
 const ALWAYS: &str = "2";
 
-/// Ahead of the first packet that is forwarded. Holds for later boots too, where forwarding comes before the interfaces.
+/// Must run before forwarding is enabled. The setting is persisted, because at boot forwarding is enabled before interfaces come up.
 pub fn keep(context: &Context) -> Result<(), Problem> {
     let table = files::read_optional(&context.paths.at(ROUTES))?.unwrap_or_default();
     for interface in advertised(&String::from_utf8_lossy(&table)) {
@@ -23,7 +23,7 @@ pub fn keep(context: &Context) -> Result<(), Problem> {
             continue;
         }
         let file = format!("/etc/sysctl.d/99-quorate-{interface}.conf");
-        // With slashes, as an interface may have dots in its name.
+        // The key uses slashes, because an interface name may contain dots.
         let text = format!("# Written by quorate.\n{key} = {ALWAYS}\n");
         write_config(context, &file, &text)?;
         set(context, &key, ALWAYS)?;
@@ -38,7 +38,7 @@ mod tests {
     use crate::testing::context::{Folder, context_under};
 
     #[test]
-    fn only_what_the_kernel_learns_from_routers_is_kept() {
+    fn only_interfaces_with_kernel_learned_routes_are_changed() {
         const NONE: &str = "00000000000000000000000000000000";
         let route = |flags: &str, interface: &str| {
             let router = "fe800000000000000000000000000001";
@@ -51,7 +51,7 @@ mod tests {
         let write = |path: &str, text: &str| {
             files::write_atomic(&paths.at(path), text.as_bytes(), 0o644).expect("written");
         };
-        // By the kernel itself, twice; by hand; by a program that listens for it.
+        // Two routes learned by the kernel, a static route, and one on an interface that a user-space program manages.
         let table = [
             route("00450003", "eth0.7"),
             route("00450003", "eth0.7"),

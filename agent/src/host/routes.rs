@@ -8,11 +8,11 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 pub struct Route {
     pub block: IpNet,
     pub interface: String,
-    /// Reached without a gateway: the machine's own network.
+    /// Whether the network is directly connected, with no gateway.
     pub direct: bool,
 }
 
-/// `/proc/net/route`: little-endian hexadecimal.
+/// Parses `/proc/net/route`, which has addresses in little-endian hexadecimal.
 pub fn routes_v4(table: &str) -> Vec<Route> {
     let route = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -27,7 +27,7 @@ pub fn routes_v4(table: &str) -> Vec<Route> {
     table.lines().skip(1).filter_map(route).collect()
 }
 
-/// `/proc/net/ipv6_route`: destination, its prefix, source, its prefix, gateway, ..., interface.
+/// Parses `/proc/net/ipv6_route`: destination, prefix length, source, prefix length, gateway, ..., interface.
 pub fn routes_v6(table: &str) -> Vec<Route> {
     let route = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -43,7 +43,7 @@ pub fn routes_v6(table: &str) -> Vec<Route> {
     table.lines().filter_map(route).collect()
 }
 
-/// The interfaces in the same table over which the kernel itself has a route from a router's advertisement.
+/// The interfaces in `/proc/net/ipv6_route` with a route that the kernel learned from a router advertisement.
 pub fn advertised(table: &str) -> BTreeSet<&str> {
     const ADVERTISED: u32 = 0x0004_0000;
     let routes = table.lines().filter_map(|line| {

@@ -1,17 +1,17 @@
-//! systemd units of this host, by name. Reads properties, never the text of `systemctl status`.
+//! Controls this host's systemd units. State is read from properties, never from the text of `systemctl status`.
 
 use super::tool::Tool;
 use quorate_proto::v1::Problem;
 use std::time::Duration;
 
-/// systemd itself gives a unit 90 s to start or stop; a little more, so that its own error is what is seen.
+/// Slightly longer than systemd's own 90 s timeout for a start or stop, so that systemd's error is the one reported.
 const UNIT_TIMEOUT: Duration = Duration::from_secs(100);
 
 pub async fn daemon_reload() -> Result<(), Problem> {
     systemctl(&["daemon-reload"]).await
 }
 
-/// Asks first: for a unit that has an init script too, enabling anew takes a second or more.
+/// Checks the state first, because enabling a unit that also has an init script takes a second or more.
 pub async fn enable(unit: &str) -> Result<(), Problem> {
     if property(unit, "UnitFileState").await? == "enabled" {
         return Ok(());
@@ -27,7 +27,7 @@ pub async fn start(unit: &str) -> Result<(), Problem> {
     systemctl(&["start", unit]).await
 }
 
-/// Queues the start; for units that report ready only after others have joined them.
+/// Queues the start without waiting. Use it for units that become ready only after their peers have joined.
 pub async fn start_no_wait(unit: &str) -> Result<(), Problem> {
     systemctl(&["start", "--no-block", unit]).await
 }
@@ -40,7 +40,7 @@ pub async fn reload(unit: &str) -> Result<(), Problem> {
     systemctl(&["reload", unit]).await
 }
 
-/// Stopping what is not there is done already.
+/// Succeeds if the unit does not exist.
 pub async fn stop(unit: &str) -> Result<(), Problem> {
     if property(unit, "LoadState").await? == "not-found" {
         return Ok(());
@@ -48,9 +48,9 @@ pub async fn stop(unit: &str) -> Result<(), Problem> {
     systemctl(&["stop", unit]).await
 }
 
-/// As a crash would, and it stays down: systemd would start it again within a second.
+/// Kills the unit as a crash would, then stops it, because systemd would otherwise restart it within a second.
 pub async fn kill(unit: &str) -> Result<(), Problem> {
-    // One that does not run has nobody to kill.
+    // The exit code is ignored, because the unit may not be running.
     Tool::new("systemctl")
         .args(["kill", "--signal=SIGKILL", unit])
         .run()
@@ -66,7 +66,7 @@ pub async fn reset_failed(unit: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// "active", "inactive", "activating", "failed"...
+/// Returns "active", "inactive", "activating", "failed" and so on.
 pub async fn active_state(unit: &str) -> Result<String, Problem> {
     property(unit, "ActiveState").await
 }

@@ -15,35 +15,35 @@ const UNITS_DROPIN_TEXT: &str = "\
 [Unit]
 ConditionPathExists=!/etc/systemd/system/swap.d/quorate.conf
 ";
-const MARK: &str = "# no swap beside the kubelet (quorate): ";
-/// There where systemd runs.
-const BOOTED: &str = "/run/systemd/system";
-/// Made by a service of its own, and in no partition table.
+const COMMENT_PREFIX: &str = "# no swap beside the kubelet (quorate): ";
+/// Exists if the host runs systemd.
+const SYSTEMD_RUNTIME_DIR: &str = "/run/systemd/system";
+/// zram devices are created by their own service and are in no partition table.
 const ZRAM: &str = "/dev/zram";
-/// What is swapped out comes back into memory first, from a disk that may be slow.
-const SWAPOFF: Duration = Duration::from_secs(300);
+/// swapoff must first read all swapped pages back into memory, possibly from a slow disk.
+const SWAPOFF_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub async fn off(context: &Context) -> Result<(), Problem> {
     let active = active(&context.paths)?;
-    let listed = out_of_fstab(context, &active)?;
+    let listed = disable_in_fstab(context, &active)?;
     let wrote = files::write_config(context, UNITS_DROPIN, UNITS_DROPIN_TEXT)?;
-    // Also when nothing changed: an earlier run may have been killed after it wrote.
+    // Reload even if nothing changed, because an earlier run may have been killed after writing.
     let stale = wrote || listed || !active.is_empty();
-    if stale && context.paths.at(BOOTED).exists() {
-        // By its units of before, systemd would turn swap on again together with the next service that starts.
+    if stale && context.paths.at(SYSTEMD_RUNTIME_DIR).exists() {
+        // With its stale units, systemd would turn swap on again when the next service starts.
         service::daemon_reload().await?;
     }
     if active.is_empty() {
         return Ok(());
     }
-    context.say(format!("swap off: {}", active.join(", ")));
+    context.say(format!("turning off swap on {}", active.join(", ")));
     Tool::new("swapoff")
         .arg("-a")
-        .timeout(SWAPOFF)
+        .timeout(SWAPOFF_TIMEOUT)
         .ok()
         .await
         .map_err(|problem| still_on(problem, &active))?;
-    // A unit or program other than fstab's may hold some of it.
+    // A unit or program that does not use fstab may have kept swap on.
     let left = self::active(&context.paths)?;
     if left.is_empty() {
         return Ok(());
@@ -67,8 +67,8 @@ pub fn allow(context: &Context) -> Result<(), Problem> {
 fn still_on(problem: Problem, devices: &[String]) -> Problem {
     Problem { code: "swap-on".into(), ..problem }
         .at(devices.join(", "))
-        .because("too little memory is free to take back what is swapped out, or another service turns swap on")
-        .next("turn it off on the node, or set failSwapOn: false in a KubeletConfiguration of the cluster file")
+        .because("there is not enough free memory for the swapped pages, or another service turns swap on")
+        .next("turn swap off on the node, or set failSwapOn: false in a KubeletConfiguration of the cluster file")
 }
 
 /// Devices and files that the kernel swaps to now.
@@ -86,14 +86,14 @@ fn devices(swaps: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns whether the table lists swap, which systemd may still know as it was.
-fn out_of_fstab(context: &Context, active: &[String]) -> Result<bool, Problem> {
+/// Disables the swap entries in fstab. Returns whether there are any, since systemd may still have their old units loaded.
+fn disable_in_fstab(context: &Context, active: &[String]) -> Result<bool, Problem> {
     let file = context.paths.at(FSTAB);
     let bytes = files::read_optional(&file)?.unwrap_or_default();
     // One character for each byte, so that the other lines survive in any encoding.
     let before: String = bytes.iter().copied().map(char::from).collect();
     let Some(after) = without_swap(&before, active) else {
-        return Ok(before.lines().any(|line| swap_of(line).is_some()));
+        return Ok(before.lines().any(|line| swap_entry(line).is_some()));
     };
     let after: Vec<u8> = after.chars().flat_map(u8::try_from).collect();
     match file.canonicalize() {
@@ -107,39 +107,42 @@ fn out_of_fstab(context: &Context, active: &[String]) -> Result<bool, Problem> {
     Ok(true)
 }
 
-/// The table with swap that nothing turns on by itself; nothing if it is so already. A line for swap has to stay: without any, systemd uses
-/// the swap partitions that it finds in a GPT.
+/// Returns fstab with `noauto` on every swap entry, or `None` if nothing changes. An entry must remain, because without one systemd
+/// activates the swap partitions that it finds in a GPT.
 fn without_swap(fstab: &str, active: &[String]) -> Option<String> {
     let mut after = Vec::new();
     let mut named = false;
     for line in fstab.lines() {
-        let swap = swap_of(line);
+        let swap = swap_entry(line);
         named |= swap.is_some();
         match swap.filter(|(_, options)| !options.split(',').any(|it| it == "noauto")) {
             Some((device, options)) => {
-                after.extend([format!("{MARK}{line}"), waiting(device, options)]);
+                after.extend([
+                    format!("{COMMENT_PREFIX}{line}"),
+                    noauto_entry(device, options),
+                ]);
             }
             None => after.push(line.to_owned()),
         }
     }
     if !named {
         let found = active.iter().filter(|device| !device.starts_with(ZRAM));
-        after.extend(found.map(|device| waiting(device, "defaults")));
+        after.extend(found.map(|device| noauto_entry(device, "defaults")));
     }
     let changed = !fstab.lines().eq(after.iter().map(String::as_str));
     changed.then(|| after.join("\n") + "\n")
 }
 
-/// Device and options, if the line is one for swap.
-fn swap_of(line: &str) -> Option<(&str, &str)> {
+/// The device and options, if the line is a swap entry.
+fn swap_entry(line: &str) -> Option<(&str, &str)> {
     let mut fields = line.split_ascii_whitespace();
     let device = fields.next().filter(|first| !first.starts_with('#'))?;
     let kind = fields.nth(1)?;
     (kind == "swap").then(|| (device, fields.next().unwrap_or("defaults")))
 }
 
-/// A line for swap that is turned on by hand only.
-fn waiting(device: &str, options: &str) -> String {
+/// A swap entry that is not activated at boot.
+fn noauto_entry(device: &str, options: &str) -> String {
     format!("{device} none swap {options},noauto 0 0")
 }
 
@@ -149,7 +152,7 @@ mod tests {
     use crate::testing::context::{Folder, context_under};
 
     #[test]
-    fn swap_stays_in_the_table_and_is_not_turned_on() {
+    fn swap_entries_stay_in_fstab_with_noauto() {
         type Row<'a> = (&'a str, &'a [&'a str], Option<String>);
         let root = "UUID=1 / ext4 defaults 0 1\n";
         let by_hand = "#/dev/sda2 none swap sw 0 0\n";
@@ -164,10 +167,10 @@ mod tests {
                 "UUID=1 / ext4 defaults 0 1\nUUID=2\tnone\tswap\tsw\t0\t0",
                 &["/dev/sda2"],
                 Some(format!(
-                    "{root}{MARK}UUID=2\tnone\tswap\tsw\t0\t0\nUUID=2 none swap sw,noauto 0 0\n"
+                    "{root}{COMMENT_PREFIX}UUID=2\tnone\tswap\tsw\t0\t0\nUUID=2 none swap sw,noauto 0 0\n"
                 )),
             ),
-            // Somebody has taken it out, and systemd found the partition by itself.
+            // The entry was commented out, and systemd discovered the partition.
             (
                 by_hand,
                 &["/dev/sda2"],
@@ -185,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_what_the_kernel_swaps_to() {
+    fn parses_proc_swaps() {
         let header = "Filename\t\tType\t\tSize\tUsed\tPriority\n";
         assert_eq!(devices(header), Vec::<String>::new());
         let on = format!("{header}/dev/sda2  partition\t1\t0\t-2\n/swapfile file 1 0 -3\n");
@@ -193,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_table_is_kept_and_the_second_run_changes_nothing() {
+    async fn fstab_is_backed_up_and_a_second_run_changes_nothing() {
         let root = tempfile::tempdir().expect("folder");
         let etc = root.path().join("etc");
         std::fs::create_dir(&etc).expect("etc");
@@ -209,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_linked_table_in_another_encoding_keeps_its_link_bytes_and_mode() {
+    async fn a_linked_fstab_keeps_its_link_encoding_and_mode() {
         use std::os::unix::fs::{PermissionsExt, symlink};
         let root = tempfile::tempdir().expect("folder");
         let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));

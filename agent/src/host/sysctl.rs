@@ -4,7 +4,7 @@ use super::files;
 use crate::context::Context;
 use quorate_proto::v1::Problem;
 
-/// A key that is not there belongs to a protocol that is off, or to a module whose absence was accepted.
+/// A missing key is skipped: it belongs to a disabled protocol, or to a module whose absence the user accepted.
 pub fn set(context: &Context, key: &str, value: &str) -> Result<(), Problem> {
     let path = context.paths.at("/proc/sys").join(key);
     let read =
@@ -18,17 +18,22 @@ pub fn set(context: &Context, key: &str, value: &str) -> Result<(), Problem> {
         Problem::new("sysctl", what)
             .at(path.display().to_string())
             .because(
-                "this host may not change the kernel's settings, or something else holds this one",
+                "this host is not allowed to change kernel parameters, or another program resets this one",
             )
-            .next(format!("set it to {value} on the node"))
+            .next(format!("set the parameter to {value} on the node"))
     };
-    std::fs::write(&path, value)
-        .map_err(|error| refused(format!("cannot set it to {value}: {error}")))?;
+    std::fs::write(&path, value).map_err(|error| {
+        refused(format!(
+            "cannot set the kernel parameter {key} to {value}: {error}"
+        ))
+    })?;
     match read()? {
         Some(now) if now == value.as_bytes() => {
             context.say(format!("{} = {value}", key.replace('/', ".")));
             Ok(())
         }
-        Some(_) | None => Err(refused(format!("it does not stay at {value}"))),
+        Some(_) | None => Err(refused(format!(
+            "the kernel parameter {key} did not keep the value {value}"
+        ))),
     }
 }

@@ -1,4 +1,4 @@
-//! Runs programs by argument list (never through a shell), bounded in time and output.
+//! Runs programs without a shell, with limits on time and output size.
 
 use quorate_proto::v1::Problem;
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
-/// Bytes of output kept of one run: far above what any tool here prints on success.
+/// The most output kept from one run. It is far more than any of these programs prints on success.
 const MAX_OUTPUT: usize = 1024 * 1024;
 
 pub struct Tool<'a> {
@@ -71,7 +71,7 @@ impl<'a> Tool<'a> {
         self
     }
 
-    /// Given to the program on standard input: the way for secrets, which must not show in argument lists.
+    /// Sets the standard input. Use it for secrets, which must not appear in arguments.
     pub fn input(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.input = Some(bytes.into());
         self
@@ -87,13 +87,13 @@ impl<'a> Tool<'a> {
         self
     }
 
-    /// Called with each line of both streams as it comes.
+    /// Sets a callback for each line of stdout and stderr as it arrives.
     pub fn on_line(mut self, callback: &'a (dyn Fn(&str) + Send + Sync)) -> Self {
         self.on_line = Some(callback);
         self
     }
 
-    /// Runs to the end; a non-zero exit is not an error here.
+    /// Runs the program to completion. A non-zero exit code is not an error.
     pub async fn run(self) -> Result<Output, Problem> {
         #[cfg(test)]
         if let Some(played) =
@@ -130,7 +130,7 @@ impl<'a> Tool<'a> {
         let work = async {
             let feed = async {
                 if let Some(pipe) = stdin.as_mut() {
-                    // A program that ends before it has read all is judged by its exit code.
+                    // If the program exits before reading all input, its exit code decides the result.
                     let _ = pipe.write_all(&input).await;
                 }
                 drop(stdin);
@@ -162,7 +162,7 @@ impl<'a> Tool<'a> {
         }
     }
 
-    /// Runs to the end; a non-zero exit is an error that carries the last lines.
+    /// Runs the program to completion. A non-zero exit code is an error that includes the last lines of output.
     pub async fn ok(self) -> Result<Output, Problem> {
         let line = self.command_line();
         let output = self.run().await?;

@@ -1,6 +1,6 @@
 //! Parses the version number that a program prints.
 
-/// `v1.33.13` as numbers, of a Kubernetes component.
+/// Parses a version such as `v1.33.13` into major, minor and patch.
 pub fn numbers(version: &str) -> Option<(u32, u32, u32)> {
     let plain = version.trim().trim_start_matches('v');
     let core = plain.split(['-', '+', '~']).next()?;
@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_of_a_component() {
+    fn parses_component_versions() {
         assert_eq!(numbers("v1.33.13\n"), Some((1, 33, 13)));
         assert_eq!(numbers("1.6.20~ds1"), Some((1, 6, 20)));
         assert_eq!(numbers("v2.1.0-rc.1"), Some((2, 1, 0)));

@@ -1,9 +1,9 @@
-//! Whether this node's pods may run (pure). Others take them over once the coordinator has neither heard the agent nor seen the node's
-//! lease renewed for longer than `fence_ms`. So only what the coordinator is sure to have seen counts: a heartbeat that it has answered,
-//! from when it was sent, and a renewal of the lease that the API server has taken, from when it was asked.
+//! Decides whether this node's pods may run (pure). Other nodes take them over once the coordinator has seen neither a heartbeat nor a
+//! Lease renewal for longer than `fence_ms`. Only contact that the coordinator is sure to have seen counts: an acknowledged heartbeat or an
+//! accepted Lease renewal, each from the time it was sent.
 
-/// Within this part of the time silence is nothing unusual; after it the API is asked as well.
-const QUIET: u64 = 4;
+/// Silence is normal for `fence_ms` divided by this. After that, the agent also renews the Lease.
+const QUIET_DIVISOR: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pods {
@@ -14,21 +14,21 @@ pub enum Pods {
 #[derive(Clone, Copy, Debug)]
 pub struct Known {
     pub now_ms: u64,
-    /// None: nobody takes over this node's pods.
+    /// `None` if no other node takes over this node's pods.
     pub fence_ms: Option<u64>,
-    /// When the last heartbeat was sent that was answered.
+    /// When the last acknowledged heartbeat was sent.
     pub coordinator_ms: Option<u64>,
-    /// When the last renewal of the node's lease was begun that succeeded.
+    /// When the last successful Lease renewal was started.
     pub api_ms: Option<u64>,
     pub pods: Pods,
-    /// The kubelet or a container still runs though it was to stop.
+    /// Whether the kubelet or a container is still running although it should have stopped.
     pub remains: bool,
     /// Whether static pods of a control plane run here.
     pub member: bool,
 }
 
 impl Known {
-    /// Until running pods have to stop.
+    /// The time until running pods must stop.
     pub fn left_ms(&self) -> Option<u64> {
         let last = self.coordinator_ms.max(self.api_ms)?;
         let silence = self.now_ms.saturating_sub(last);
@@ -42,7 +42,7 @@ impl Known {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     Nothing,
-    /// Renew the lease, if the kubelet is there to do so itself.
+    /// Renew the Lease. While pods run, this requires a healthy kubelet.
     AskApi,
     Stop,
     Start,
@@ -63,8 +63,8 @@ pub fn next(known: &Known) -> Act {
 
 fn running(known: &Known, fence_ms: u64) -> Act {
     let Some(last) = known.coordinator_ms.max(known.api_ms) else {
-        // Since the boot nobody was reached: without a quorum its API server does not start, and without that the kubelet of a control
-        // plane runs static pods only, which form that quorum. Once it is there other pods run too, so it is asked for.
+        // There has been no contact since boot. A control plane's API server needs quorum, and until it is up the kubelet runs only the
+        // static pods that form that quorum. Other pods start once the API server is up, so keep trying to renew the Lease.
         return match known.member {
             true => Act::AskApi,
             false => Act::Stop,
@@ -72,16 +72,17 @@ fn running(known: &Known, fence_ms: u64) -> Act {
     };
     match known.now_ms.saturating_sub(last) {
         silence if silence >= fence_ms => Act::Stop,
-        silence if silence >= fence_ms / QUIET => Act::AskApi,
+        silence if silence >= fence_ms / QUIET_DIVISOR => Act::AskApi,
         _ => Act::Nothing,
     }
 }
 
-/// The lease is renewed first: whoever is about to free the pods looks at it last, and stops then.
+/// The Lease is renewed before pods start: the coordinator checks it last before releasing the pods, and aborts if it is fresh.
 fn stopped(known: &Known, fence_ms: u64) -> Act {
-    let fresh =
-        |at: Option<u64>| at.is_some_and(|it| known.now_ms.saturating_sub(it) < fence_ms / QUIET);
-    // The API server of a control plane may need its kubelet; without that server the kubelet runs static pods only.
+    let fresh = |at: Option<u64>| {
+        at.is_some_and(|it| known.now_ms.saturating_sub(it) < fence_ms / QUIET_DIVISOR)
+    };
+    // A control plane's API server may need its kubelet. Without an API server, the kubelet runs only static pods.
     if fresh(known.api_ms) || (known.member && fresh(known.coordinator_ms)) {
         Act::Start
     } else if known.remains {
@@ -99,7 +100,7 @@ mod tests {
     const NOW: u64 = 1_000_000;
     const FENCE: u64 = 12_000;
 
-    /// A worker whose pods run, and that the coordinator has just answered.
+    /// A worker with running pods whose heartbeat the coordinator has just acknowledged.
     fn known() -> Known {
         Known {
             now_ms: NOW,
@@ -115,34 +116,34 @@ mod tests {
     type Change = fn(&mut Known);
 
     #[test]
-    fn each_rule() {
+    fn each_state_leads_to_the_expected_action() {
         let rows: [(&str, Act, Change); 19] = [
-            ("all is well", Act::Nothing, |_| {}),
+            ("recent heartbeat", Act::Nothing, |_| {}),
             ("the coordinator is quiet", Act::AskApi, |k| {
                 k.coordinator_ms = Some(NOW - FENCE / 4)
             }),
-            ("and was for almost too long", Act::AskApi, |k| {
+            ("just before the deadline", Act::AskApi, |k| {
                 k.coordinator_ms = Some(NOW - FENCE + 1)
             }),
-            ("for too long", Act::Stop, |k| {
+            ("at the deadline", Act::Stop, |k| {
                 k.coordinator_ms = Some(NOW - FENCE)
             }),
-            ("but the lease was renewed", Act::Nothing, |k| {
+            ("no heartbeat, fresh Lease", Act::Nothing, |k| {
                 (k.coordinator_ms, k.api_ms) = (Some(NOW - FENCE), Some(NOW));
             }),
-            ("the lease alone", Act::Nothing, |k| {
+            ("only a fresh Lease", Act::Nothing, |k| {
                 (k.coordinator_ms, k.api_ms) = (None, Some(NOW))
             }),
-            ("which was long ago", Act::Stop, |k| {
+            ("only a stale Lease", Act::Stop, |k| {
                 (k.coordinator_ms, k.api_ms) = (None, Some(NOW - FENCE))
             }),
-            ("a worker that has reached nobody", Act::Stop, |k| {
+            ("worker without any contact", Act::Stop, |k| {
                 k.coordinator_ms = None
             }),
-            ("a control plane runs on, and asks", Act::AskApi, |k| {
+            ("control plane without any contact", Act::AskApi, |k| {
                 (k.coordinator_ms, k.member) = (None, true)
             }),
-            ("a control plane that lost all", Act::Stop, |k| {
+            ("isolated control plane", Act::Stop, |k| {
                 (k.coordinator_ms, k.member) = (Some(NOW - FENCE), true);
             }),
             ("no policy", Act::Nothing, |k| {
@@ -151,22 +152,22 @@ mod tests {
             ("no policy any more", Act::Start, |k| {
                 (k.fence_ms, k.pods) = (None, Stopped)
             }),
-            ("stopped, and nobody answers", Act::AskApi, |k| {
+            ("stopped and isolated", Act::AskApi, |k| {
                 (k.pods, k.coordinator_ms) = (Stopped, Some(NOW - FENCE));
             }),
-            ("stopped, but not all of it", Act::Stop, |k| {
+            ("partly stopped", Act::Stop, |k| {
                 (k.pods, k.coordinator_ms, k.remains) = (Stopped, Some(NOW - FENCE), true);
             }),
-            ("the coordinator alone starts no worker", Act::AskApi, |k| {
+            ("stopped worker, heartbeat only", Act::AskApi, |k| {
                 k.pods = Stopped
             }),
-            ("but a control plane", Act::Start, |k| {
+            ("stopped control plane, heartbeat only", Act::Start, |k| {
                 (k.pods, k.member) = (Stopped, true)
             }),
-            ("the lease was renewed", Act::Start, |k| {
+            ("stopped, fresh Lease", Act::Start, |k| {
                 (k.pods, k.api_ms) = (Stopped, Some(NOW - 1))
             }),
-            ("before it stopped", Act::AskApi, |k| {
+            ("stopped, stale Lease", Act::AskApi, |k| {
                 (k.pods, k.api_ms) = (Stopped, Some(NOW - FENCE))
             }),
             ("after a boot", Act::AskApi, |k| {

@@ -1,5 +1,5 @@
-//! Renews the node's own lease, as its kubelet does and with its kubelet's certificate, while the coordinator is not heard of: so the
-//! node knows for sure what others can see of it.
+//! Renews the node's Lease with the kubelet's certificate while the coordinator is unreachable. A successful renewal proves to the node
+//! that the cluster can still see it.
 
 use crate::host::boot_clock;
 use crate::kube::kubeconfig::Kubeconfig;
@@ -17,87 +17,91 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Until the next API server is asked as well: one that is well answers sooner.
-const NEXT: Duration = Duration::from_millis(150);
+/// The delay before the next API server is tried as well. A healthy one responds sooner.
+const STAGGER: Duration = Duration::from_millis(150);
 
-/// Through whom the lease is renewed.
+/// The API servers through which the Lease may be renewed.
 #[derive(Clone, Copy)]
-pub enum Way<'a> {
-    /// Where the kubelet itself finds the API, for a node whose pods are stopped: nobody else lets them run again.
-    Kubelets,
-    /// Or any of these, for a node whose pods run: the lease is the same. Only if the kubelet is healthy, which else would not renew it
-    /// either.
+pub enum Route<'a> {
+    /// Only the kubelet's own server. Used while pods are stopped, because the kubelet needs that server to run them again.
+    Kubelet,
+    /// The kubelet's server or any of these. Used while pods run, and only if the kubelet is healthy, since an unhealthy kubelet would not
+    /// renew the Lease either.
     Any(&'a [Endpoint]),
 }
 
-/// Returns when it was begun.
+/// Returns the time at which the renewal started.
 pub async fn renew(
     paths: &Paths,
     node: &str,
-    way: Way<'_>,
+    route: Route<'_>,
     within: Duration,
 ) -> Result<u64, Problem> {
     let begun_ms = boot_clock::now_ms();
     let renew = async {
-        let others = match way {
-            Way::Kubelets => &[],
-            Way::Any(others) => {
+        let others = match route {
+            Route::Kubelet => &[],
+            Route::Any(others) => {
                 kubelet_health(within).await?;
                 others
             }
         };
-        ask(paths, node, others, within).await
+        renew_at_any(paths, node, others, within).await
     };
     match timeout(within, renew).await {
         Ok(renewed) => renewed.map(|()| begun_ms),
         Err(_) => Err(Problem::new(
             "lease-not-renewed",
-            format!("no answer within {} ms", within.as_millis()),
+            format!(
+                "the node's Lease was not renewed within {} ms",
+                within.as_millis()
+            ),
         )
         .at("kubelet.conf")),
     }
 }
 
-/// One after the other and without waiting for the end of any: what has lost its power does not answer at all.
-async fn ask(
+/// Sends staggered concurrent requests, because a machine that has lost power never responds.
+async fn renew_at_any(
     paths: &Paths,
     node: &str,
     others: &[Endpoint],
     within: Duration,
 ) -> Result<(), Problem> {
     let config = Kubeconfig::read(&paths.kubernetes().join("kubelet.conf"))?;
-    let kubelets = config
-        .endpoint()
-        .ok_or_else(|| Problem::new("kubeconfig", "no server").at("kubelet.conf"))?;
+    let kubelet_server = config.endpoint().ok_or_else(|| {
+        Problem::new("kubeconfig", "the kubeconfig has no server").at("kubelet.conf")
+    })?;
     let tls = config.tls().map_err(|it| it.at("kubelet.conf"))?;
-    let mut asked = JoinSet::new();
-    for (turn, (host, port)) in (0..).zip(places(kubelets, others)) {
+    let mut requests = JoinSet::new();
+    for (index, (host, port)) in (0..).zip(servers(kubelet_server, others)) {
         let (node, tls) = (node.to_owned(), Arc::clone(&tls));
-        asked.spawn(async move {
-            sleep(NEXT * turn).await;
+        requests.spawn(async move {
+            sleep(STAGGER * index).await;
             patch(&Target { host, port, tls }, &node, within).await
         });
     }
     let mut failed = None;
-    while let Some(ended) = asked.join_next().await {
+    while let Some(ended) = requests.join_next().await {
         match ended {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(problem)) => failed = failed.or(Some(problem)),
-            Err(error) => tracing::error!(%error, "asking an API server"),
+            Err(error) => tracing::error!(%error, "a Lease renewal task failed"),
         }
     }
-    Err(failed.unwrap_or_else(|| Problem::new("lease-not-renewed", "nobody was asked")))
+    Err(failed
+        .unwrap_or_else(|| Problem::new("lease-not-renewed", "no Lease renewal request completed")))
 }
 
-/// The others in any order, so that a whole cluster does not ask the same one.
-fn places(kubelets: (String, u16), others: &[Endpoint]) -> Vec<(String, u16)> {
+/// The kubelet's server first, then the others shuffled, so that the nodes do not all call the same one.
+fn servers(kubelet_server: (String, u16), others: &[Endpoint]) -> Vec<(String, u16)> {
     let mut others: Vec<(String, u16)> = others
         .iter()
         .filter_map(|it| Some((it.host.clone(), u16::try_from(it.port).ok()?)))
-        .filter(|it| *it != kubelets)
+        .filter(|it| *it != kubelet_server)
         .collect();
     others.shuffle(&mut rand::rng());
-    others.insert(0, kubelets);
+    others.insert(0, kubelet_server);
     others
 }
 
@@ -112,12 +116,15 @@ async fn patch(target: &Target, node: &str, within: Duration) -> Result<(), Prob
         ..Call::get(&path)
     };
     let answer = connection.call(call, within).await?;
-    // Without a lease there is no Node, and without that there is no pod to be taken over.
+    // Without a Lease there is no Node, and so there are no pods to take over.
     match answer.success() || answer.status == 404 {
         true => Ok(()),
         false => Err(Problem::new(
             "lease-not-renewed",
-            format!("the API server answered {}", answer.status),
+            format!(
+                "cannot renew the node's Lease: kube-apiserver returned HTTP {}",
+                answer.status
+            ),
         )
         .at(target.url())),
     }
@@ -136,7 +143,7 @@ mod tests {
 
     /// The load balancer has lost its power together with the coordinator.
     #[tokio::test]
-    async fn a_control_plane_takes_the_renewal_when_the_endpoint_is_gone() {
+    async fn renews_through_a_control_plane_when_the_endpoint_is_down() {
         let api = FakeApi::start().await;
         let path = nodes::lease_path("w1");
         api.put(&path, json!({"metadata": {}, "spec": {"renewTime": "old"}}));
@@ -148,29 +155,31 @@ mod tests {
             host: host.clone(),
             port: port.into(),
         };
-        // Takes connections, and says nothing.
+        // This server accepts connections and never responds.
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let gone = silent.local_addr().unwrap().port();
         let admin = files::read_text(&api.paths.kubernetes().join("admin.conf")).unwrap();
-        let kubelets = with_server(&admin, &format!("https://127.0.0.1:{gone}"));
+        let kubelet_server = with_server(&admin, &format!("https://127.0.0.1:{gone}"));
         let file = api.paths.kubernetes().join("kubelet.conf");
-        files::write_atomic(&file, kubelets.as_bytes(), 0o600).unwrap();
+        files::write_atomic(&file, kubelet_server.as_bytes(), 0o600).unwrap();
 
         let short = Duration::from_millis(500);
-        let stopped = renew(&api.paths, "w1", Way::Kubelets, short).await;
+        let stopped = renew(&api.paths, "w1", Route::Kubelet, short).await;
         assert!(
             stopped.is_err() && !renewed(),
-            "pods run again by the kubelet's own way only"
+            "a fenced node must renew only through the kubelet's server"
         );
         let begun = Instant::now();
         let others = [server(gone), server(1), server(port)];
-        ask(&api.paths, "w1", &others, WITHIN).await.unwrap();
+        renew_at_any(&api.paths, "w1", &others, WITHIN)
+            .await
+            .unwrap();
         assert!(
             renewed() && begun.elapsed() < WITHIN,
-            "one waited for the other"
+            "the requests must run concurrently"
         );
 
-        let problem = ask(&api.paths, "w1", &[server(1)], short).await;
+        let problem = renew_at_any(&api.paths, "w1", &[server(1)], short).await;
         assert_eq!(problem.unwrap_err().code, "no-answer");
     }
 }

@@ -13,22 +13,22 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
+pub struct FencePolicy {
     pub cluster: String,
     pub fence_ms: u64,
     pub generation: u64,
-    /// It was taken on while the coordinator answered: from then on it is kept.
+    /// Set once the node has accepted the policy while in contact with the coordinator. From then on it is enforced.
     pub armed: bool,
     /// Where the control planes' own API servers listen.
     #[serde(default)]
     pub api_servers: Vec<Endpoint>,
 }
 
-fn terms_file(paths: &Paths) -> PathBuf {
+fn policy_file(paths: &Paths) -> PathBuf {
     paths.state().join("isolation.json")
 }
 
-/// There: the kubelet starts only if [`may_run_file`] is there too.
+/// While this file exists, the kubelet starts only if [`may_run_file`] exists too.
 fn gate_file(paths: &Paths) -> PathBuf {
     paths.state().join("kubelet-gate")
 }
@@ -41,37 +41,40 @@ fn contact_file(paths: &Paths) -> PathBuf {
     paths.runtime().join("contact")
 }
 
-/// Nothing where there is no duty: none was given, or the node has left the cluster that gave it, or has not joined yet.
-pub fn load(paths: &Paths) -> Result<Option<Terms>, Problem> {
-    let Some(bytes) = files::read_optional(&terms_file(paths))? else {
+/// Returns `None` if there is no policy, or if the node has not joined or has left the cluster that set it.
+pub fn load(paths: &Paths) -> Result<Option<FencePolicy>, Problem> {
+    let Some(bytes) = files::read_optional(&policy_file(paths))? else {
         return Ok(None);
     };
-    let terms: Terms = serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::new("isolation-unreadable", format!("cannot parse it: {error}"))
-            .at(terms_file(paths).display().to_string())
-            .next("remove the file; the coordinator gives its terms again")
+    let terms: FencePolicy = serde_json::from_slice(&bytes).map_err(|error| {
+        Problem::new(
+            "isolation-unreadable",
+            format!("cannot parse the self-fencing policy: {error}"),
+        )
+        .at(policy_file(paths).display().to_string())
+        .next("remove the file; the coordinator sends the policy again")
     })?;
     let marks = markers::load(paths)?;
     let joined = !(marks.finished.is_empty() && marks.worker.is_empty());
     Ok((joined && marks.cluster_id == terms.cluster).then_some(terms))
 }
 
-fn store(paths: &Paths, terms: &Terms) -> Result<(), Problem> {
-    files::write_json(&terms_file(paths), terms)
+fn store(paths: &Paths, terms: &FencePolicy) -> Result<(), Problem> {
+    files::write_json(&policy_file(paths), terms)
 }
 
-/// As the coordinator says; a time of zero ends the duty.
-pub fn take(paths: &Paths, told: &Isolation) -> Result<(), Problem> {
-    if told.fence_ms == 0 {
-        return files::remove(&terms_file(paths));
+/// Stores the coordinator's policy. A `fence_ms` of zero removes it.
+pub fn take(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
+    if policy.fence_ms == 0 {
+        return files::remove(&policy_file(paths));
     }
     let present = load(paths)?;
-    let terms = Terms {
+    let terms = FencePolicy {
         cluster: markers::load(paths)?.cluster_id,
-        fence_ms: told.fence_ms,
-        generation: told.generation,
+        fence_ms: policy.fence_ms,
+        generation: policy.generation,
         armed: present.as_ref().is_some_and(|it| it.armed),
-        api_servers: told.api_servers.clone(),
+        api_servers: policy.api_servers.clone(),
     };
     match present.as_ref() == Some(&terms) {
         true => Ok(()),
@@ -79,14 +82,19 @@ pub fn take(paths: &Paths, told: &Isolation) -> Result<(), Problem> {
     }
 }
 
-/// Takes on the duty. The order counts: a gate that is there before pods may run would keep a kubelet that restarts just then.
-pub fn arm(paths: &Paths, terms: &Terms, worker: bool, contact_ms: u64) -> Result<(), Problem> {
+/// Arms the policy. Pods are allowed before the gate is created; otherwise the gate would block a kubelet that restarts in between.
+pub fn arm(
+    paths: &Paths,
+    terms: &FencePolicy,
+    worker: bool,
+    contact_ms: u64,
+) -> Result<(), Problem> {
     reached(paths, contact_ms)?;
     allow(paths)?;
     if worker {
         files::write_if_changed(&gate_file(paths), b"", 0o600)?;
     }
-    let armed = Terms {
+    let armed = FencePolicy {
         armed: true,
         ..terms.clone()
     };
@@ -112,7 +120,7 @@ pub fn pods(paths: &Paths) -> Pods {
     }
 }
 
-/// When somebody was reached, by the clock of [`crate::host::boot_clock`]: for an agent that starts again.
+/// Saves the time of the last contact, on [`crate::host::boot_clock`], for use after an agent restart.
 pub fn reached(paths: &Paths, at_ms: u64) -> Result<(), Problem> {
     files::write_if_changed(&contact_file(paths), at_ms.to_string().as_bytes(), 0o600).map(drop)
 }
@@ -138,7 +146,7 @@ mod tests {
         (root, paths)
     }
 
-    fn told(fence_ms: u64, generation: u64) -> Isolation {
+    fn policy(fence_ms: u64, generation: u64) -> Isolation {
         Isolation {
             fence_ms,
             generation,
@@ -147,10 +155,10 @@ mod tests {
     }
 
     #[test]
-    fn the_duty_is_taken_on_kept_and_ended() {
+    fn the_policy_is_armed_updated_and_removed() {
         let (_root, paths) = joined();
         assert_eq!(load(&paths).unwrap(), None);
-        take(&paths, &told(12_000, 1)).unwrap();
+        take(&paths, &policy(12_000, 1)).unwrap();
         let terms = load(&paths).unwrap().unwrap();
         assert!(!terms.armed && !gate_file(&paths).exists());
         arm(&paths, &terms, true, 7).unwrap();
@@ -159,21 +167,21 @@ mod tests {
             (pods(&paths), last_reached(&paths)),
             (Pods::MayRun, Some(7))
         );
-        // Another time: the duty goes on.
-        take(&paths, &told(20_000, 2)).unwrap();
+        // A new timeout leaves the policy armed.
+        take(&paths, &policy(20_000, 2)).unwrap();
         let terms = load(&paths).unwrap().unwrap();
         assert_eq!(
             (terms.fence_ms, terms.generation, terms.armed),
             (20_000, 2, true)
         );
-        take(&paths, &told(0, 3)).unwrap();
+        take(&paths, &policy(0, 3)).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
     }
 
     #[test]
-    fn it_ends_with_the_cluster_that_gave_it() {
+    fn the_policy_of_another_cluster_is_ignored() {
         let (_root, paths) = joined();
-        take(&paths, &told(12_000, 1)).unwrap();
+        take(&paths, &policy(12_000, 1)).unwrap();
         markers::update(&paths, |marks| marks.cluster_id = "other".into()).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
     }

@@ -1,5 +1,5 @@
-//! Stops what the kubelet runs on this node, and lets it run again. Static pods go on: nobody takes them over, and etcd is safe by its
-//! own quorum. Everything here is safe to be cut short and done again.
+//! Stops and restarts the kubelet and its pods. Static pods keep running, because no other node takes them over and quorum protects etcd.
+//! Every function is safe to interrupt and repeat.
 
 use super::record;
 use crate::containerd::{self, live_tasks};
@@ -13,22 +13,24 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
 
-/// The kubelet has nothing to wait for when it stops; one that hangs is killed.
-const KUBELET_STOPS: Duration = Duration::from_millis(1_500);
-/// One look, or one signal.
-const CTR: Duration = Duration::from_secs(2);
-/// Signals at once: each is a process of its own, of some 20 MiB, and ends within a twentieth of a second.
-const AT_ONCE: usize = 8;
+/// The kubelet normally stops at once. It is killed if it takes longer than this.
+const KUBELET_STOP_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The timeout of one `ctr` call.
+const CTR_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most concurrent `ctr` calls. Each is a process of about 20 MiB that exits within 50 ms.
+const MAX_CONCURRENT_KILLS: usize = 8;
 
-/// In this order: nobody starts the kubelet any more, it stops, and so nobody starts its containers any more, which are killed.
+/// Blocks the kubelet from starting, stops it, and then kills the containers. In this order, nothing can restart them.
 pub async fn stop(paths: &Paths, node: &str) -> Result<(), Problem> {
     record::forbid(paths)?;
     // The pods are killed even if the kubelet did not stop: another node may be about to run them.
     let stopped = stop_kubelet().await;
-    kill_all(&victims(paths, node).await?).await.and(stopped)
+    kill_all(&workload_containers(paths, node).await?)
+        .await
+        .and(stopped)
 }
 
-/// Only after [`record::allow`] does the kubelet of a worker start.
+/// Allows pods and starts the kubelet. A worker's kubelet cannot start before [`record::allow`].
 pub async fn start(paths: &Paths) -> Result<(), Problem> {
     record::allow(paths)?;
     // A node that has left its cluster has nothing to run.
@@ -38,7 +40,7 @@ pub async fn start(paths: &Paths) -> Result<(), Problem> {
     }
 }
 
-/// By `quorate cluster stop`. A start enables the unit first, and takes the mark back only when the kubelet runs.
+/// Whether `quorate cluster stop` stopped the kubelet. A start enables the unit first, and clears the marker once the kubelet runs.
 async fn is_kept_down(paths: &Paths) -> bool {
     markers::load(paths).is_ok_and(|it| !it.stopped.is_empty())
         && service::property(kubelet::UNIT, "UnitFileState")
@@ -49,26 +51,29 @@ async fn is_kept_down(paths: &Paths) -> bool {
 pub async fn remains(paths: &Paths, node: &str) -> bool {
     let stopped = service::active_state(kubelet::UNIT).await;
     let stopped = stopped.is_ok_and(|it| matches!(it.as_str(), "inactive" | "failed"));
-    !stopped || !victims(paths, node).await.is_ok_and(|it| it.is_empty())
+    !stopped
+        || !workload_containers(paths, node)
+            .await
+            .is_ok_and(|it| it.is_empty())
 }
 
 async fn stop_kubelet() -> Result<(), Problem> {
     let stop = Tool::new("systemctl").args(["stop", kubelet::UNIT]);
-    if stop.timeout(KUBELET_STOPS).ok().await.is_ok() {
+    if stop.timeout(KUBELET_STOP_TIMEOUT).ok().await.is_ok() {
         return Ok(());
     }
     // The whole unit, because the option that selects its main process was renamed in systemd 252.
     let kill = ["kill", "--signal=KILL", kubelet::UNIT];
     Tool::new("systemctl")
         .args(kill)
-        .timeout(KUBELET_STOPS)
+        .timeout(KUBELET_STOP_TIMEOUT)
         .ok()
         .await
         .map(drop)
 }
 
-/// Every container of a pod that runs, but those of static pods.
-async fn victims(paths: &Paths, node: &str) -> Result<BTreeSet<String>, Problem> {
+/// The running containers, except those of static pods.
+async fn workload_containers(paths: &Paths, node: &str) -> Result<BTreeSet<String>, Problem> {
     let mut running = live_tasks(&ctr(&["tasks", "ls"]).ok().await?.stdout);
     for (namespace, name) in static_pods(paths) {
         let filter = format!(
@@ -82,36 +87,36 @@ async fn victims(paths: &Paths, node: &str) -> Result<BTreeSet<String>, Problem>
     Ok(running)
 }
 
-fn of(ended: Result<Result<Output, Problem>, JoinError>) -> Option<Problem> {
+fn failure_of(ended: Result<Result<Output, Problem>, JoinError>) -> Option<Problem> {
     match ended {
         Ok(ended) => ended.err(),
         Err(error) => Some(Problem::new("tool-failed", error.to_string()).at("ctr")),
     }
 }
 
-/// Side by side: they have the same few seconds.
+/// Kills the containers concurrently, because all must stop within the same few seconds.
 async fn kill_all(ids: &BTreeSet<String>) -> Result<(), Problem> {
     let mut kills = JoinSet::new();
     let mut failed = None;
     for id in ids {
-        if kills.len() >= AT_ONCE {
-            failed = failed.or(kills.join_next().await.and_then(of));
+        if kills.len() >= MAX_CONCURRENT_KILLS {
+            failed = failed.or(kills.join_next().await.and_then(failure_of));
         }
         let kill = ctr(&["tasks", "kill", "--all", "--signal", "SIGKILL", id]);
         kills.spawn(async move { kill.ok().await });
     }
     while let Some(ended) = kills.join_next().await {
-        failed = failed.or(of(ended));
+        failed = failed.or(failure_of(ended));
     }
-    // One that has ended meanwhile is an error too: whether any is left is looked at next.
+    // A container that has already exited also causes an error. The caller checks whether any is still running.
     failed.map_or(Ok(()), Err)
 }
 
 fn ctr(arguments: &[&str]) -> Tool<'static> {
-    containerd::ctr(arguments).timeout(CTR)
+    containerd::ctr(arguments).timeout(CTR_TIMEOUT)
 }
 
-/// Namespace and name of what lies in the kubelet's folder of manifests.
+/// The namespace and name of each pod in the kubelet's manifest directory.
 fn static_pods(paths: &Paths) -> Vec<(String, String)> {
     let folder = std::fs::read_dir(paths.kubernetes().join("manifests"));
     let files = folder.into_iter().flatten().flatten();
@@ -162,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_by_ctrs_table() {
+    fn parses_live_tasks() {
         let table = "TASK    PID    STATUS    \nab1     12     RUNNING\ncd2     0      STOPPED\nef3     13     PAUSED\n";
         assert_eq!(
             live_tasks(table),
@@ -173,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn static_pods_are_known_by_their_files() {
+    fn static_pods_are_read_from_manifests() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         assert!(static_pods(&paths).is_empty());

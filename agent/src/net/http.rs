@@ -15,16 +15,16 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
-/// Largest answer read: a table of some ten thousand nodes.
-const MAX_ANSWER: usize = 16 * 1024 * 1024;
+/// The largest response that is read, enough for a table of tens of thousands of nodes.
+const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Code of the error of a call that was never sent: the server had closed the connection, as it may at any time.
+/// The error code of a request that was never sent because the server had closed the connection, which it may do at any time.
 pub const CLOSED: &str = "connection-closed";
 
-/// Code of the error of a call whose answer exceeds the size limit.
+/// The error code of a response that exceeds the size limit.
 pub const TOO_LARGE: &str = "answer-too-large";
 
-/// Where a server is, and by which name its certificate is checked.
+/// A server's address and TLS configuration. Its certificate is verified against `host`.
 #[derive(Clone)]
 pub struct Target {
     pub host: String,
@@ -84,7 +84,7 @@ impl Answer {
     }
 }
 
-/// An open connection. Calls on it follow one another.
+/// An open connection, which serves one call at a time.
 pub struct Connection {
     sender: SendRequest<Full<Bytes>>,
     authority: String,
@@ -99,7 +99,7 @@ impl Connection {
             let tcp = TcpStream::connect((target.host.as_str(), target.port))
                 .await
                 .map_err(|error| unreachable(&url, &error.to_string()))?;
-            // The first request follows the handshake's last words, and would wait until these are acknowledged.
+            // Otherwise Nagle's algorithm would delay the first request until the end of the handshake is acknowledged.
             let _ = tcp.set_nodelay(true);
             let tls = TlsConnector::from(target.tls.clone())
                 .connect(name, tcp)
@@ -107,10 +107,10 @@ impl Connection {
                 .map_err(|error| unreachable(&url, &error.to_string()))?;
             Self::over(tls, authority(&target.host, target.port)).await
         };
-        bounded(&url, within, work).await
+        with_timeout(&url, within, work).await
     }
 
-    /// Over a stream that is there already; `authority` is the host that is asked for.
+    /// Uses an existing stream. `authority` is the value of the Host header.
     pub async fn over<S>(stream: S, authority: String) -> Result<Self, Problem>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -118,8 +118,8 @@ impl Connection {
         handshake(stream, authority).await
     }
 
-    /// Any status is an answer; only no answer is an error. A 429 with `Retry-After` means that the request was not processed, so it is
-    /// sent again after that delay, for as long as `within` allows.
+    /// Any HTTP status is a success here. A 429 with `Retry-After` means that the request was not processed, so it is sent again after that
+    /// delay, for as long as `within` allows.
     pub async fn call(&mut self, call: Call<'_>, within: Duration) -> Result<Answer, Problem> {
         let end = Instant::now() + within;
         let mut left = within;
@@ -168,21 +168,21 @@ impl Connection {
             let retry_after = answer.headers().get(header::RETRY_AFTER);
             let retry_after = retry_after.and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
             let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds.max(1)));
-            let body = Limited::new(answer.into_body(), MAX_ANSWER)
+            let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES)
                 .collect()
                 .await
                 .map_err(|error| match error.is::<LengthLimitError>() {
-                    true => Problem::new(TOO_LARGE, "the answer is too large").at(&place),
+                    true => Problem::new(TOO_LARGE, "the response is too large").at(&place),
                     false => unreachable(&place, &error.to_string()),
                 })?
                 .to_bytes();
             Ok((Answer { status, body }, retry_after))
         };
-        bounded(&place, within, work).await
+        with_timeout(&place, within, work).await
     }
 }
 
-/// One plain GET, for kubelet and etcd, which answer so on the loopback.
+/// Sends one GET without TLS, for the loopback endpoints of the kubelet and etcd.
 pub async fn plain_get(
     host: &str,
     port: u16,
@@ -203,7 +203,7 @@ pub async fn plain_get(
         let mut connection = handshake(tcp, authority(host, port)).await?;
         connection.call(Call::get(path), within).await
     };
-    bounded(&place, within, work).await
+    with_timeout(&place, within, work).await
 }
 
 async fn handshake<S>(stream: S, authority: String) -> Result<Connection, Problem>
@@ -213,12 +213,12 @@ where
     let (sender, connection) = http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|error| unreachable(&authority, &error.to_string()))?;
-    // Ends with the sender, or with the stream; the caller sees either as an error of its call.
+    // The task ends when the sender is dropped or the stream closes. The caller sees a failure as an error of its call.
     tokio::spawn(connection);
     Ok(Connection { sender, authority })
 }
 
-async fn bounded<T>(
+async fn with_timeout<T>(
     place: &str,
     within: Duration,
     work: impl Future<Output = Result<T, Problem>>,
@@ -227,16 +227,16 @@ async fn bounded<T>(
         Ok(result) => result,
         Err(_) => Err(unreachable(
             place,
-            &format!("no answer within {} ms", within.as_millis()),
+            &format!("timed out after {} ms", within.as_millis()),
         )),
     }
 }
 
 fn unreachable(place: &str, cause: &str) -> Problem {
-    Problem::new("no-answer", format!("no answer: {cause}")).at(place)
+    Problem::new("no-answer", format!("no response: {cause}")).at(place)
 }
 
-/// `host:port`, an IPv6 address in brackets.
+/// Formats `host:port`, with an IPv6 address in brackets.
 pub fn authority(host: &str, port: u16) -> String {
     if host.contains(':') {
         format!("[{host}]:{port}")
@@ -266,7 +266,7 @@ mod tests {
             let mut buffer = [0; 4096];
             let _ = stream.read(&mut buffer).await;
             let _ = stream.write_all(reply.as_bytes()).await;
-            // Held open: a server that says nothing more must not hang the caller.
+            // Keep the connection open, to check that a silent server does not block the caller.
             std::future::pending::<()>().await;
         });
         port
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tells_a_closed_connection_from_no_answer() {
+    async fn a_closed_connection_has_its_own_error_code() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stream = TcpStream::connect(address).await.unwrap();
@@ -295,7 +295,7 @@ mod tests {
             problem.code == CLOSED || problem.code == "no-answer",
             "{problem}"
         );
-        // By now the client has seen the end.
+        // By now the client has noticed that the connection is closed.
         let again = connection.call(Call::get("/x"), Duration::from_secs(5));
         assert_eq!(again.await.unwrap_err().code, CLOSED);
     }
@@ -307,11 +307,11 @@ mod tests {
             .await
             .unwrap_err();
         assert_eq!(problem.code, "no-answer");
-        assert!(problem.what.contains("within 50 ms"), "{problem}");
+        assert!(problem.what.contains("timed out after 50 ms"), "{problem}");
     }
 
     #[tokio::test]
-    async fn names_a_refused_connection() {
+    async fn reports_a_refused_connection() {
         let problem = plain_get("127.0.0.1", 1, "/x", Duration::from_secs(5))
             .await
             .unwrap_err();

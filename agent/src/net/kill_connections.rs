@@ -6,28 +6,28 @@ use quorate_proto::v1::Problem;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Some milliseconds, and the start of a unit.
-const WITHIN: Duration = Duration::from_secs(3);
+/// Enough to start a transient unit. `ss` itself takes milliseconds.
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Those with this port at either end. Outside of the daemon, which has no right over other programs' connections.
-pub async fn end_connections(with: IpAddr, port: u16) -> Result<(), Problem> {
+/// Kills connections with this port at either end. `ss` runs in its own unit, because the daemon may not close other programs' sockets.
+pub async fn end_connections(peer: IpAddr, port: u16) -> Result<(), Problem> {
     Tool::new("systemd-run")
         .args(["--quiet", "--no-ask-password", "--wait", "--collect"])
         .arg("--description=quorate ends connections with a lost machine")
         .args(["--", "ss"])
-        .args(arguments(with, port))
-        .timeout(WITHIN)
+        .args(arguments(peer, port))
+        .timeout(TIMEOUT)
         .ok()
         .await
         .map(drop)
 }
 
-fn arguments(with: IpAddr, port: u16) -> Vec<String> {
-    let with = match with {
+fn arguments(peer: IpAddr, port: u16) -> Vec<String> {
+    let peer = match peer {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => format!("[{address}]"),
     };
-    let filter = format!("dst {with} and ( sport = :{port} or dport = :{port} )");
+    let filter = format!("dst {peer} and ( sport = :{port} or dport = :{port} )");
     let words = ["--kill", "--tcp", "--no-header"].into_iter();
     words.chain(filter.split(' ')).map(str::to_owned).collect()
 }
@@ -39,7 +39,7 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     #[test]
-    fn only_connections_of_that_machine_and_port_end() {
+    fn only_connections_of_that_peer_and_port_are_killed() {
         assert!(nix::unistd::geteuid().is_root(), "this test needs root");
         for host in ["127.0.0.1", "::1"] {
             let pair = || {

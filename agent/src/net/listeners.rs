@@ -4,13 +4,13 @@ use crate::paths::Paths;
 use std::collections::BTreeMap;
 use std::fs;
 
-/// As [`holders`] tells of it.
+/// The prefix of HAProxy's description in [`holders`].
 pub const HAPROXY: &str = "haproxy (";
 
-/// Port -> inode of its listening socket.
+/// Maps each port to the inode of its listening socket.
 pub type Listening = BTreeMap<u16, u64>;
 
-/// Who listens on a port now.
+/// Returns a function that describes the process listening on a port.
 pub fn holders(paths: &Paths) -> impl Fn(u16) -> Option<String> {
     let listening = ["/proc/net/tcp", "/proc/net/tcp6"]
         .map(|table| fs::read_to_string(paths.at(table)).unwrap_or_default())
@@ -22,7 +22,7 @@ pub fn holders(paths: &Paths) -> impl Fn(u16) -> Option<String> {
     }
 }
 
-/// `sl local_address rem_address st ... uid timeout inode`, state 0A is LISTEN.
+/// Parses the columns `sl local_address rem_address st ... uid timeout inode`. State 0A is LISTEN.
 pub fn parse(table: &str) -> Listening {
     table
         .lines()
@@ -36,7 +36,7 @@ pub fn parse(table: &str) -> Listening {
         .collect()
 }
 
-/// Name and number of the process with that socket.
+/// The name and ID of the process that owns the socket.
 fn owner(paths: &Paths, inode: u64) -> Option<String> {
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir(paths.at("/proc")).ok()?;

@@ -12,19 +12,19 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// What was presented, judged by nobody yet.
+/// The certificate that a server presented. It has not been verified.
 #[derive(Clone, Debug)]
 pub struct Served {
     pub der: Vec<u8>,
     pub info: CertificateInfo,
 }
 
-/// Whoever answers there and whatever it presents; a client certificate is not shown. `name` goes into the handshake only.
+/// Accepts any server certificate and sends no client certificate. `name` is used only for SNI.
 pub async fn look(address: SocketAddr, name: &str, within: Duration) -> Result<Served, Problem> {
     look_as(None, address, name, within).await
 }
 
-/// The same with this client's certificate.
+/// Like [`look`], but sends this client's certificate.
 pub async fn look_as(
     client: Option<&ClientConfig>,
     address: SocketAddr,
@@ -38,7 +38,7 @@ pub async fn look_as(
     }
     let place = authority(&address.ip().to_string(), address.port());
     let fail = |cause: String| {
-        Problem::new("no-handshake", format!("no TLS handshake: {cause}")).at(&place)
+        Problem::new("no-handshake", format!("TLS handshake failed: {cause}")).at(&place)
     };
     let (mut config, presented) = look_config().map_err(|error| fail(error.to_string()))?;
     if let Some(client) = client {
@@ -54,20 +54,20 @@ pub async fn look_as(
     };
     let outcome = match timeout(within, work).await {
         Ok(outcome) => outcome.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} ms", within.as_millis())),
+        Err(_) => Err(format!("timed out after {} ms", within.as_millis())),
     };
-    // A server that wants a certificate of ours ends the handshake only after it has shown its own.
+    // A server that requires a client certificate aborts the handshake only after it has presented its own.
     match (presented.certificate(), outcome) {
         (Some(der), _) => {
             let info = inspect_der(&der).map_err(|error| fail(error.to_string()))?;
             Ok(Served { der, info })
         }
         (None, Err(cause)) => Err(fail(cause)),
-        (None, Ok(())) => Err(fail("no certificate was presented".to_owned())),
+        (None, Ok(())) => Err(fail("the server presented no certificate".to_owned())),
     }
 }
 
-/// As it is reported.
+/// Converts the certificate for a report.
 pub fn reported(info: &CertificateInfo) -> ServingCertificate {
     ServingCertificate {
         names: info.names.iter().map(ToString::to_string).collect(),
@@ -78,7 +78,7 @@ pub fn reported(info: &CertificateInfo) -> ServingCertificate {
     }
 }
 
-/// Whole seconds; what is before 1970 is 1970.
+/// Unix time in seconds. Times before 1970 become 0.
 pub fn unix(time: SystemTime) -> i64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)

@@ -13,40 +13,40 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
-/// The longest that a hold lasts by itself: etcd's and Kubernetes' own clients and health checks wait for two seconds and more.
+/// A hold expires after this long. The clients and health checks of etcd and Kubernetes wait for at least two seconds.
 pub const LONGEST: Duration = Duration::from_millis(1000);
-/// How long what needs the hold may take to begin: it has the rest of [`LONGEST`].
-const BEGINS_WITHIN: Duration = Duration::from_millis(700);
-/// Of a hold that is kept up: a busy machine has the rest of [`LONGEST`] to run nft.
-const RENEWED_AFTER: Duration = Duration::from_millis(250);
-/// Bytes of a TCP segment that only acknowledges: header, timestamps, one selective acknowledgement. With the shortest frame of HTTP/2 in
-/// TLS it has 51.
+/// The action that needs the hold must start within this time. It has the rest of [`LONGEST`] to finish.
+const START_WINDOW: Duration = Duration::from_millis(700);
+/// The renewal interval of a hold. It leaves a busy machine the rest of [`LONGEST`] to run nft.
+const RENEW_INTERVAL: Duration = Duration::from_millis(250);
+/// The size of a TCP segment that only acknowledges: header, timestamps and one selective acknowledgement. A segment with the shortest
+/// HTTP/2 frame in TLS has 51 bytes.
 const BARE_SEGMENT: u16 = 44;
 const IPV4_HEADER: u16 = 20;
-/// This machine's own caller comes from one of these on the loopback, and is not held. IPv6 has a single address there, so that the port
-/// tells: it needs privileges, and no service uses it.
+/// The agent connects from one of these loopback addresses, which are never held. IPv6 has only one loopback address, so the agent is
+/// identified by a privileged port that no service uses.
 pub const EXEMPT: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 23, 79)), 0),
     SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 376),
 ];
-/// A machine in the same network answers within a millisecond; one that is too busy is asked again.
-const ANSWER_WITHIN: Duration = Duration::from_millis(50);
-/// nft takes some milliseconds; a machine that swaps takes longer.
-const NFT_WITHIN: Duration = Duration::from_secs(2);
+/// A machine on the same network responds within a millisecond. A busy one is probed again.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
+/// nft takes a few milliseconds, or longer on a machine that is swapping.
+const NFT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a machine shows to the others.
+/// A state that a machine signals to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
-    /// It waits for the call.
+    /// The machine is waiting for [`Sign::Call`].
     Ready,
-    /// All are to hold now.
+    /// All machines must hold their clients now.
     Call,
-    /// It holds, and nothing is under way any more.
+    /// The machine holds its clients, and no request is in flight.
     Holds,
 }
 
 impl Sign {
-    /// Ports that need privileges and that no service uses.
+    /// Privileged ports that no service uses.
     const fn port(self) -> u16 {
         match self {
             Sign::Ready => 377,
@@ -55,7 +55,7 @@ impl Sign {
         }
     }
 
-    /// Whether the machine shows it. One whose service is down refuses too: it has no clients.
+    /// Whether the machine shows this sign. A machine whose service is down also refuses the connection, and has no clients to hold.
     pub async fn is_shown(self, at: SocketAddr) -> bool {
         let work = async {
             let (socket, any) = match at {
@@ -63,12 +63,12 @@ impl Sign {
                 SocketAddr::V6(_) => (TcpSocket::new_v6()?, IpAddr::from(Ipv6Addr::UNSPECIFIED)),
             };
             socket.set_reuseaddr(true)?;
-            // Gone at once when closed, so that the port is free for the next question.
+            // Skip TIME_WAIT, so that the port is free for the next probe.
             socket.set_zero_linger()?;
             socket.bind((any, self.port()).into())?;
             socket.connect(at).await.map(drop)
         };
-        match timeout(ANSWER_WITHIN, work).await {
+        match timeout(PROBE_TIMEOUT, work).await {
             Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
             Ok(Ok(())) | Err(_) => false,
         }
@@ -78,25 +78,25 @@ impl Sign {
 /// What the service does while its clients are held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// New connections are let in, as a first packet that is dropped is sent again only after a second.
+    /// New connections are accepted, because a dropped SYN is retransmitted only after a second.
     Pauses,
-    /// New connections are refused, so that they go elsewhere at once. Acknowledgements are let in, or its last answers would never
-    /// leave. Clients of the loopback are not held: etcd may wait for those to go before it tells any other.
+    /// New connections are refused, so that clients fail over at once. Acknowledgements pass, or the service could not send its last
+    /// responses. Loopback clients are not held, because etcd may wait for them to disconnect before it notifies the others.
     Ends,
 }
 
-/// The rules of one port. Nobody is held, and nothing shown, until it is said.
+/// The nftables rules for one port. Initially no client is held and no sign is shown.
 pub struct Gate {
     port: u16,
 }
 
-/// Clients are held since then, [`LONGEST`] at most.
+/// An active hold, which lasts for at most [`LONGEST`].
 pub struct Hold {
     since: Instant,
 }
 
 impl Gate {
-    /// What an earlier one has left is replaced.
+    /// Installs the rules, replacing any that an earlier gate left.
     pub async fn open(port: u16, service: Service) -> Result<Self, Problem> {
         nft(&table(service)).await?;
         Ok(Gate { port })
@@ -112,17 +112,17 @@ impl Gate {
         Ok(Hold { since })
     }
 
-    /// Begins the hold anew for as long as this is awaited.
+    /// Renews the hold for as long as this future is polled.
     pub async fn keep_holding(&self) -> Infallible {
         loop {
-            tokio::time::sleep(RENEWED_AFTER).await;
+            tokio::time::sleep(RENEW_INTERVAL).await;
             if let Err(problem) = nft(&format!("{RELEASE}{}", holds(self.port))).await {
-                tracing::warn!(%problem, "the hold may end early");
+                tracing::warn!(%problem, "cannot renew the traffic pause; it may end early");
             }
         }
     }
 
-    /// Clients go on, and nothing is shown. Without it both end when the kernel's time is over.
+    /// Releases the clients and clears all signs. Otherwise both expire in the kernel.
     pub async fn release(&self) -> Result<(), Problem> {
         nft(RELEASE).await
     }
@@ -137,25 +137,25 @@ impl Hold {
         self.since.elapsed()
     }
 
-    /// Whether what needs the hold may still begin.
+    /// Whether the action that needs the hold may still start.
     pub fn lasts(&self) -> bool {
-        self.elapsed() < BEGINS_WITHIN
+        self.elapsed() < START_WINDOW
     }
 
     pub fn over(&self) -> bool {
         self.elapsed() >= LONGEST
     }
 
-    /// How long others may rely on it.
+    /// How much longer peers may rely on the hold.
     pub fn rest(&self) -> Duration {
-        BEGINS_WITHIN.saturating_sub(self.elapsed())
+        START_WINDOW.saturating_sub(self.elapsed())
     }
 }
 
 const CLOSE: &str = "add table inet quorate\ndelete table inet quorate\n";
 const RELEASE: &str = "flush set inet quorate held\nflush set inet quorate shown\n";
 
-/// Each script is one transaction: all of it, or nothing.
+/// nft applies each script as one atomic transaction.
 fn table(service: Service) -> String {
     let signs = [Sign::Ready, Sign::Call, Sign::Holds].map(|sign| sign.port().to_string());
     let signs = signs.join(", ");
@@ -206,7 +206,7 @@ fn shows(port: u16, sign: Sign, lasts: Duration) -> String {
 
 async fn nft(script: &str) -> Result<(), Problem> {
     let tool = Tool::new("nft").args(["-f", "-"]).input(script);
-    tool.timeout(NFT_WITHIN).ok().await.map(drop)
+    tool.timeout(NFT_TIMEOUT).ok().await.map(drop)
 }
 
 #[cfg(test)]
@@ -220,14 +220,17 @@ pub(crate) mod tests {
 
     #[test]
     pub fn the_kernel_ends_every_hold() {
-        // What is dropped or refused depends on elements that expire, and on nothing else.
+        // Every drop or reject rule must depend on a set whose elements expire.
         for table in [Service::Pauses, Service::Ends].map(table) {
             assert_eq!(rules(&table, "drop"), ["tcp dport @held drop"]);
             for rule in rules(&table, "reject") {
                 let sets = ["tcp dport . tcp sport @shown ", "tcp dport @held "];
                 assert!(sets.iter().any(|set| rule.contains(set)), "{rule}");
             }
-            assert!(!table.contains("element"), "it holds from the beginning");
+            assert!(
+                !table.contains("element"),
+                "a new table must hold no client"
+            );
             assert!(table.starts_with(CLOSE), "an earlier table stays: {table}");
         }
         assert_eq!(
@@ -235,7 +238,7 @@ pub(crate) mod tests {
             "add element inet quorate held { 2379 timeout 1000ms }\n"
         );
         assert_eq!(
-            shows(2379, Sign::Holds, BEGINS_WITHIN),
+            shows(2379, Sign::Holds, START_WINDOW),
             "add element inet quorate shown { 2379 . 379 timeout 700ms }\n"
         );
         let own = [
@@ -244,7 +247,10 @@ pub(crate) mod tests {
         ];
         assert_eq!(rules(&table(Service::Pauses), "saddr"), own);
         let none = shows(1, Sign::Call, Duration::ZERO);
-        assert!(none.contains("timeout 1ms"), "none is for ever: {none}");
-        assert!(BEGINS_WITHIN < LONGEST);
+        assert!(
+            none.contains("timeout 1ms"),
+            "a zero timeout never expires: {none}"
+        );
+        assert!(START_WINDOW < LONGEST);
     }
 }

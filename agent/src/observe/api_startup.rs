@@ -9,44 +9,44 @@ use quorate_proto::v1::{KubeView, Problem};
 use std::time::{Duration, Instant};
 
 /// A handshake on the same machine takes milliseconds.
-const PATIENCE: Duration = Duration::from_millis(100);
+const INITIAL_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
-pub struct Starting {
-    /// None while it answers, or was not asked yet.
-    patience: Option<Duration>,
+pub struct StartupProbe {
+    /// The timeout of the next handshake. `None` while the API server responds, and before the first call.
+    timeout: Option<Duration>,
 }
 
-impl Starting {
-    /// Why there is no use in asking this node's API server, if it has one.
-    pub async fn look(&mut self, paths: &Paths) -> Result<(), Problem> {
-        let Some(patience) = self.patience else {
+impl StartupProbe {
+    /// Fails if this node has an API server that is not worth calling yet.
+    pub async fn probe(&mut self, paths: &Paths) -> Result<(), Problem> {
+        let Some(timeout) = self.timeout else {
             return Ok(());
         };
         if !paths.kubernetes().join("admin.conf").exists() {
             return Ok(());
         }
         let began = Instant::now();
-        let opened = Connection::open(&api::target(paths)?, patience).await;
-        self.patience = match &opened {
+        let opened = Connection::open(&api::target(paths)?, timeout).await;
+        self.timeout = match &opened {
             Ok(_) => None,
-            Err(_) if began.elapsed() < patience => Some(PATIENCE),
-            Err(_) => Some(longer(patience)),
+            Err(_) if began.elapsed() < timeout => Some(INITIAL_TIMEOUT),
+            Err(_) => Some(longer(timeout)),
         };
         opened.map(drop)
     }
 
-    /// What came of asking it.
-    pub fn learn(&mut self, view: Option<&KubeView>) {
+    /// Records the result of calling the API server.
+    pub fn record(&mut self, view: Option<&KubeView>) {
         if view.is_some_and(|it| !it.api_ready) {
-            self.patience = self.patience.or(Some(PATIENCE));
+            self.timeout = self.timeout.or(Some(INITIAL_TIMEOUT));
         }
     }
 }
 
-/// After each try in vain, so that one on a slower machine is found all the same; never more than it gets once it answers.
-fn longer(patience: Duration) -> Duration {
-    (patience * 3 / 2).min(LIMIT)
+/// The timeout grows after each expiry, so that a slow machine passes eventually. It never exceeds that of a normal call.
+fn longer(timeout: Duration) -> Duration {
+    (timeout * 3 / 2).min(LIMIT)
 }
 
 #[cfg(test)]
@@ -58,13 +58,13 @@ mod tests {
     use std::net::TcpListener;
 
     #[tokio::test]
-    async fn one_that_takes_connections_and_answers_none_holds_nobody_up() {
+    async fn an_unresponsive_api_server_does_not_delay_the_report() {
         let api = FakeApi::start().await;
-        let mut starting = Starting {
-            patience: Some(LIMIT),
+        let mut startup = StartupProbe {
+            timeout: Some(LIMIT),
         };
-        assert_eq!(starting.look(&api.paths).await, Ok(()));
-        assert_eq!(starting.patience, None, "it is asked without a question");
+        assert_eq!(startup.probe(&api.paths).await, Ok(()));
+        assert_eq!(startup.timeout, None, "no further handshake is needed");
 
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://{}", silent.local_addr().unwrap());
@@ -73,22 +73,24 @@ mod tests {
             let text = with_server(&files::read_text(&file).unwrap(), &url);
             files::write_atomic(&file, text.as_bytes(), 0o600).unwrap();
         }
-        starting.learn(Some(&KubeView::default()));
-        for patience in [PATIENCE, longer(PATIENCE)] {
-            assert_eq!(starting.patience, Some(patience));
-            let silence = starting.look(&api.paths).await.unwrap_err();
+        startup.record(Some(&KubeView::default()));
+        for timeout in [INITIAL_TIMEOUT, longer(INITIAL_TIMEOUT)] {
+            assert_eq!(startup.timeout, Some(timeout));
+            let silence = startup.probe(&api.paths).await.unwrap_err();
             assert_eq!(silence.code, "no-answer");
         }
-        assert!(starting.patience > Some(longer(PATIENCE)));
+        assert!(startup.timeout > Some(longer(INITIAL_TIMEOUT)));
         drop(silent);
-        assert!(starting.look(&api.paths).await.is_err());
-        assert_eq!(starting.patience, Some(PATIENCE), "refused at once");
+        assert!(startup.probe(&api.paths).await.is_err());
+        assert_eq!(startup.timeout, Some(INITIAL_TIMEOUT), "refused at once");
     }
 
     #[tokio::test]
-    async fn a_node_without_an_api_server_has_none_to_wait_for() {
+    async fn a_node_without_an_api_server_passes() {
         let root = tempfile::tempdir().unwrap();
-        let look = Starting::default().look(&Paths::under(root.path())).await;
-        assert_eq!(look, Ok(()));
+        let probe = StartupProbe::default()
+            .probe(&Paths::under(root.path()))
+            .await;
+        assert_eq!(probe, Ok(()));
     }
 }

@@ -1,4 +1,4 @@
-//! Every certificate of the cluster on this node. Files are read once; after that a report costs a look at each.
+//! Reports the cluster's certificates on this node. A file is parsed only when it changes; otherwise a report costs one `stat` per file.
 
 mod inspect;
 mod locations;
@@ -11,38 +11,38 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-/// What tells one version of a file from the next.
+/// Identifies a version of a file: inode, modification time and size.
 type Stamp = (u64, i64, i64, u64);
 
-/// By the file's path: its stamps, with those of what it is judged by, and what it holds.
+/// For each certificate file, the stamps of the file, its key and its CA, and the cached result.
 #[derive(Debug, Default)]
 pub struct Memory {
-    known: BTreeMap<PathBuf, (Vec<Option<Stamp>>, CertificateInfo)>,
+    cached: BTreeMap<PathBuf, (Vec<Option<Stamp>>, CertificateInfo)>,
 }
 
 impl Memory {
     pub fn view(&mut self, paths: &Paths) -> Vec<CertificateInfo> {
         let sources = locations::of_node(paths);
-        self.known
+        self.cached
             .retain(|path, _| sources.iter().any(|it| it.path == *path));
         sources
             .iter()
-            .filter_map(|source| self.one(source))
+            .filter_map(|source| self.info_of(source))
             .collect()
     }
 
-    /// Nothing for a file that is not there.
-    fn one(&mut self, source: &Source) -> Option<CertificateInfo> {
+    /// Returns `None` if the file does not exist.
+    fn info_of(&mut self, source: &Source) -> Option<CertificateInfo> {
         let stamps: Vec<Option<Stamp>> = source.inputs().into_iter().map(stamp).collect();
         if stamps.first().copied().flatten().is_none() {
-            self.known.remove(&source.path);
+            self.cached.remove(&source.path);
             return None;
         }
-        match self.known.get(&source.path) {
-            Some((known, info)) if *known == stamps => Some(info.clone()),
+        match self.cached.get(&source.path) {
+            Some((cached, info)) if *cached == stamps => Some(info.clone()),
             Some(_) | None => {
-                let info = inspect::judge(source);
-                self.known
+                let info = inspect::inspect(source);
+                self.cached
                     .insert(source.path.clone(), (stamps, info.clone()));
                 Some(info)
             }

@@ -73,7 +73,7 @@ impl Components {
             let late = |_| {
                 Err(Problem::new(
                     "no-answer",
-                    "the API server did not answer in time",
+                    "kube-apiserver did not respond in time",
                 ))
             };
             let reading = timeout(READ_TIMEOUT, read(&paths)).await;
@@ -99,8 +99,12 @@ fn node_name(paths: &Paths) -> Result<String, Problem> {
     let name = certificates
         .first()
         .and_then(|it| it.common_name.strip_prefix("system:node:"));
-    name.map(str::to_owned)
-        .ok_or_else(|| Problem::new("kubeconfig", "the kubelet's certificate names no node"))
+    name.map(str::to_owned).ok_or_else(|| {
+        Problem::new(
+            "kubeconfig",
+            "the kubelet's client certificate contains no node name",
+        )
+    })
 }
 
 fn unknown(cause: Problem) -> Reading {

@@ -14,19 +14,19 @@ use crate::kube::endpoint::Place;
 use crate::kube::kubeconfig::split_url;
 use crate::kube::local_api_server;
 use crate::paths::Paths;
-use connections::Dials;
-use dns::Resolved;
+use connections::Connections;
+use dns::DnsCache;
 use objects::Objects;
 use quorate_proto::v1::{Carrier, CarrierKind, EndpointView, Marks, Pace, Problem};
-use user_kubeconfigs::Homes;
+use user_kubeconfigs::UserKubeconfigs;
 
-/// What is remembered from report to report.
+/// State that is cached between reports.
 #[derive(Debug, Default)]
 pub struct Memory {
-    dials: Dials,
+    dials: Connections,
     objects: Objects,
-    homes: Homes,
-    resolved: Resolved,
+    user_kubeconfigs: UserKubeconfigs,
+    resolved: DnsCache,
 }
 
 impl Memory {
@@ -35,35 +35,37 @@ impl Memory {
     }
 }
 
-/// `None` never: a node without any part of the cluster may still dial its endpoint. `answers`: why there is no use in asking its API server.
+/// Always returns a view, since any node may connect to the endpoint. If `api_reachable` is an error, the API server is not called.
 pub async fn view(
     paths: &Paths,
     marks: &Marks,
     pace: &Pace,
     changed: Changed,
-    answers: &Result<(), Problem>,
+    api_reachable: &Result<(), Problem>,
     memory: &mut Memory,
 ) -> EndpointView {
     let own = local_api_server::api_server(paths);
-    let member = own.clone().or_else(|| etcd_address(paths));
+    let local_server = own.clone().or_else(|| etcd_address(paths));
     let intended = local_api_server::intended_api_server(paths);
     let mut places = watched(pace);
     let (mut carriers, unreadable) = references::find(paths, intended.as_ref(), &places);
     places.extend(carriers.iter().filter_map(followed));
-    let (served, dials, objects, homes, resolved) = tokio::join!(
+    let (served, dials, objects, user_kubeconfigs, resolved) = tokio::join!(
         async {
-            answers.clone()?;
+            api_reachable.clone()?;
             let etcd = own.is_none().then(|| EtcdAccess::locate(paths).ok()?);
-            served_certificate::view(member.as_ref(), etcd.flatten().as_ref()).await
+            served_certificate::view(local_server.as_ref(), etcd.flatten().as_ref()).await
         },
-        memory.dials.count(paths, marks, pace, member.as_ref()),
+        memory
+            .dials
+            .count(paths, marks, pace, local_server.as_ref()),
         memory
             .objects
-            .view(paths, own.is_some() && answers.is_ok(), pace, changed),
-        memory.homes.view(paths),
+            .view(paths, own.is_some() && api_reachable.is_ok(), pace, changed),
+        memory.user_kubeconfigs.view(paths),
         memory.resolved.view(&places),
     );
-    carriers.extend(homes);
+    carriers.extend(user_kubeconfigs);
     let (serving, silent) = match served {
         Ok(serving) => (serving, None),
         Err(problem) => (None, Some(problem)),
@@ -79,7 +81,7 @@ pub async fn view(
     }
 }
 
-/// Where a file leads that is to hold the endpoint.
+/// The address in a reference that is supposed to follow the endpoint.
 fn followed(carrier: &Carrier) -> Option<Place> {
     let follows = carrier.kind() == CarrierKind::Follows;
     follows.then(|| split_url(&format!("https://{}", carrier.value)))?
@@ -104,7 +106,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_kubeconfigs_of_a_prepared_control_plane_are_local() {
-        // It has kubeconfigs and no static pods.
+        // A prepared control plane has kubeconfigs but no static pods.
         let api = FakeApi::start().await;
         let (marks, pace, mut memory) = (Marks::default(), Pace::default(), Memory::default());
         let view = view(

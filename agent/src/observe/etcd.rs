@@ -1,4 +1,4 @@
-//! What the local etcd member says of itself and of its cluster, for both distributions. Bounded in time, and read only.
+//! Reports the status of the local etcd member and its cluster, for both distributions. All calls are read-only and have a timeout.
 
 mod quota;
 
@@ -8,10 +8,10 @@ use quorate_proto::etcd::{AlarmMember, AlarmType, Member, StatusResponse};
 use quorate_proto::v1::{EtcdAlarm, EtcdMember, EtcdView, Marks, Problem};
 use std::time::Duration;
 
-/// Of all calls together, which run side by side: a view older than that helps no decision.
-const WITHIN: Duration = Duration::from_millis(1500);
+/// The timeout of the concurrent calls. An older view is useless for decisions.
+const TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// `None` never: a node without a member is known not to run one.
+/// Always returns a view, because the absence of a member is a known state.
 pub async fn view(paths: &Paths, marks: &Marks) -> Option<EtcdView> {
     let view = match EtcdAccess::locate(paths) {
         Ok(Some(access)) => EtcdView {
@@ -31,7 +31,7 @@ pub async fn view(paths: &Paths, marks: &Marks) -> Option<EtcdView> {
 }
 
 async fn view_of(access: &EtcdAccess) -> EtcdView {
-    let client = EtcdClient::new(access, WITHIN);
+    let client = EtcdClient::new(access, TIMEOUT);
     let (status, read, members, alarms) = tokio::join!(
         client.status(),
         client.linearizable_read(),
@@ -45,7 +45,7 @@ async fn view_of(access: &EtcdAccess) -> EtcdView {
     }
 }
 
-/// A learner answers nothing but its status: what is missing then is unknown, and no problem.
+/// A learner serves only its status. The other values are then unknown, which is not an error.
 fn assemble(
     status: Result<StatusResponse, EtcdFailure>,
     linearizable: bool,
@@ -86,7 +86,7 @@ fn assemble(
         alarms: alarms.unwrap_or_default().into_iter().map(alarm).collect(),
         db_quota: 0,
         receives: false,
-        // Looked at elsewhere, and seldom.
+        // `silent_nodes` fills these in when a node is suspected to be dead.
         peers_away: Vec::new(),
         peers_known: false,
     }
@@ -124,16 +124,16 @@ fn expects_member(marks: &Marks) -> bool {
 fn credentials_missing() -> Problem {
     Problem::new(
         "etcd-credentials-missing",
-        "the node was made a member, but its client certificate for etcd is gone",
+        "the node is an etcd member, but its etcd client certificate is missing",
     )
     .because("files were removed by hand")
     .next("reset the node and join it again")
 }
 
 fn no_leader() -> Problem {
-    Problem::new("etcd-no-leader", "etcd runs but knows no leader")
-        .because("a majority of the members is down or cut off, or an election is under way")
-        .next("check that a majority of the members run and reach each other")
+    Problem::new("etcd-no-leader", "etcd is running but has no leader")
+        .because("a majority of the members is down or unreachable, or an election is in progress")
+        .next("check that a majority of the members are running and can reach each other")
 }
 
 #[cfg(test)]
@@ -143,7 +143,7 @@ mod tests {
     use std::time::Instant;
 
     #[tokio::test]
-    async fn a_member_a_learner_and_a_dead_one() {
+    async fn reports_a_voter_a_learner_and_a_dead_member() {
         let mut cluster = TestCluster::start().await;
         let first = view_of(&cluster.access(1)).await;
         assert!(first.running && first.linearizable && first.alarms_known);
@@ -154,7 +154,7 @@ mod tests {
         assert!(first.version.starts_with("3."), "{}", first.version);
         assert!(first.db_size > 0 && first.applied_index > 0 && first.term > 0);
 
-        let client = EtcdClient::new(&cluster.access(1), WITHIN);
+        let client = EtcdClient::new(&cluster.access(1), TIMEOUT);
         let url = cluster.address(2).peer_url;
         client.add_learner(&url).await.unwrap();
         let initial = [cluster.address(1), cluster.address(2)];
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_without_a_member() {
+    async fn missing_credentials_are_a_problem_only_after_a_join() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let view_with = async |marks: Marks| view(&paths, &marks).await.unwrap();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn alarms_by_name() {
+    fn alarms_are_reported_by_name() {
         for (number, kind) in [(1, "NOSPACE"), (2, "CORRUPT"), (9, "alarm 9")] {
             let seen = alarm(AlarmMember {
                 member_id: 7,

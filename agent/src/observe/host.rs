@@ -1,4 +1,4 @@
-//! The machine: name, addresses, sizes, and the versions of what is installed.
+//! Reports the machine's name, addresses and resources, and the versions of the installed components.
 
 use crate::host::files::nearest_existing;
 use crate::host::machine::{boot_id, hostname, machine_id, read_trimmed};
@@ -17,17 +17,17 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Addresses reported: a node with more has them from its pods' network.
+/// The most addresses reported. Any further ones come from the pod network.
 const MAX_ADDRESSES: usize = 32;
-/// Bytes of a version.
+/// The maximum length of a version.
 const MAX_VERSION: usize = 64;
-/// A program that takes longer to tell its version says nothing now.
+/// If a program takes longer to print its version, the version is unknown.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Before a program that did not tell its version is asked again.
-const ASK_AGAIN: Duration = Duration::from_secs(60);
-/// Where packages and people put programs.
-const FOLDERS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
-/// Component, and how it is asked.
+/// The delay before a failed version query is retried.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// The directories that are searched for programs.
+const PROGRAM_DIRS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
+/// Each component with the arguments that print its version.
 const TOOLS: [(&str, &[&str]); 6] = [
     ("kubeadm", &["version", "-o", "short"]),
     ("kubelet", &["--version"]),
@@ -37,11 +37,11 @@ const TOOLS: [(&str, &[&str]); 6] = [
     ("haproxy", &["-v"]),
 ];
 
-/// Programs are asked once; a replaced one has another inode or time. One entry a path of the lists above.
-static ANSWERS: Mutex<BTreeMap<PathBuf, Answer>> = Mutex::new(BTreeMap::new());
+/// Caches versions by program path. A replaced program has a different inode or modification time and is queried again.
+static VERSION_CACHE: Mutex<BTreeMap<PathBuf, CachedVersion>> = Mutex::new(BTreeMap::new());
 
 #[derive(Clone)]
-struct Answer {
+struct CachedVersion {
     stamp: (u64, i64, i64),
     version: Option<String>,
     at: Instant,
@@ -80,7 +80,7 @@ fn os_name(release: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Debian's and Kubernetes' names.
+/// The architecture as Debian and Kubernetes name it.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -114,7 +114,7 @@ fn uptime(uptime: &str) -> i64 {
         .unwrap_or(0)
 }
 
-/// By which other machines may reach this one. The first is the node's address if the cluster file names none.
+/// The addresses at which other machines may reach this one. The first is the node's address unless the cluster file sets one.
 fn addresses(paths: &Paths) -> Vec<String> {
     let Ok(interfaces) = getifaddrs() else {
         return Vec::new();
@@ -137,10 +137,10 @@ fn addresses(paths: &Paths) -> Vec<String> {
     first.map(IpAddr::to_string).collect()
 }
 
-/// First the interface with `local`, from which the coordinator was reached, then one with a default route, and bridges of containers
-/// last. On each, IPv4 comes before IPv6, and otherwise the kernel's order holds, which has the primary address before floating ones.
+/// Sorts first the interface with `local`, which reached the coordinator, then one with a default route, and container bridges last. Within
+/// an interface, IPv4 precedes IPv6; otherwise the kernel's order is kept, which has the primary address before floating ones.
 fn preferred_first(found: &[(String, IpAddr)], local: Option<IpAddr>, routes: &str) -> Vec<IpAddr> {
-    const OF_CONTAINERS: [&str; 10] = [
+    const CONTAINER_INTERFACES: [&str; 10] = [
         "docker", "br-", "virbr", "lxdbr", "podman", "cni", "flannel", "cilium", "tunl", "kube-",
     ];
     let dialing = found.iter().find(|(_, address)| Some(*address) == local);
@@ -158,7 +158,7 @@ fn preferred_first(found: &[(String, IpAddr)], local: Option<IpAddr>, routes: &s
         (
             dialing.is_none_or(|(dialing, _)| dialing != name),
             !defaults.contains(&name.as_str()),
-            OF_CONTAINERS.iter().any(|it| name.starts_with(it)),
+            CONTAINER_INTERFACES.iter().any(|it| name.starts_with(it)),
             address.is_ipv6(),
             Some(*address) != local,
         )
@@ -168,7 +168,7 @@ fn preferred_first(found: &[(String, IpAddr)], local: Option<IpAddr>, routes: &s
     addresses.filter(|address| seen.insert(*address)).collect()
 }
 
-/// Of interfaces with a device: those that pod networks make may be the same everywhere.
+/// Lists only interfaces with a device, because those of a pod network may have the same address on every node.
 fn mac_addresses(paths: &Paths) -> Vec<String> {
     let interfaces = fs::read_dir(paths.at("/sys/class/net"))
         .into_iter()
@@ -207,16 +207,16 @@ async fn versions(paths: &Paths) -> BTreeMap<String, String> {
 }
 
 async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String> {
-    let (program, meta) = FOLDERS.iter().find_map(|folder| {
+    let (program, meta) = PROGRAM_DIRS.iter().find_map(|folder| {
         let program = paths.at(folder).join(name);
         let meta = fs::metadata(&program).ok().filter(fs::Metadata::is_file)?;
         Some((program, meta))
     })?;
     let stamp = (meta.ino(), meta.mtime(), meta.mtime_nsec());
-    let known = answers().get(&program).cloned();
+    let known = version_cache().get(&program).cloned();
     if let Some(known) = known
         && known.stamp == stamp
-        && (known.version.is_some() || known.at.elapsed() < ASK_AGAIN)
+        && (known.version.is_some() || known.at.elapsed() < RETRY_AFTER)
     {
         return known.version;
     }
@@ -227,9 +227,9 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
         .await
         .ok();
     let version = output.and_then(|output| version_in(&output.stdout));
-    answers().insert(
+    version_cache().insert(
         program,
-        Answer {
+        CachedVersion {
             stamp,
             version: version.clone(),
             at: Instant::now(),
@@ -238,11 +238,11 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
     version
 }
 
-fn answers() -> std::sync::MutexGuard<'static, BTreeMap<PathBuf, Answer>> {
-    ANSWERS.lock().unwrap_or_else(PoisonError::into_inner)
+fn version_cache() -> std::sync::MutexGuard<'static, BTreeMap<PathBuf, CachedVersion>> {
+    VERSION_CACHE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The first word that looks like one: digits, a dot, digits, perhaps with a v in front.
+/// The first word that looks like a version: an optional `v`, digits, a dot and a digit.
 fn version_in(output: &str) -> Option<String> {
     let looks_right = |word: &&str| {
         let bare = word.strip_prefix('v').unwrap_or(word);
@@ -265,7 +265,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn only_network_cards_tell_a_machine() {
+    fn mac_addresses_of_virtual_interfaces_are_ignored() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         for (file, text) in [
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read() {
+    fn parses_os_release_and_proc_files() {
         assert_eq!(
             os_name("ID=debian\nPRETTY_NAME=\"Debian 12\"\n"),
             "Debian 12"
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_is_asked_once_until_it_is_replaced() {
+    async fn a_version_is_cached_until_the_program_is_replaced() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
         let program = paths.at("/usr/bin/kubelet");

@@ -1,5 +1,5 @@
-//! What this host sees of Kubernetes: its own API server and kubelet, and on a control plane the list of nodes.
-//! Asked of the local API server over one connection; the server prints the list as a table, a fraction of the objects' size.
+//! Reports the state of the local API server and kubelet and, on a control plane, the list of nodes. All calls use one connection to the
+//! local API server. The list is requested as a table, which is much smaller than the Node objects.
 
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
@@ -11,23 +11,27 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// For all of it: a report that waits longer is worth less than one that says "unknown".
+/// The timeout for the whole view. Reporting "unknown" is better than delaying the report further.
 pub(super) const LIMIT: Duration = Duration::from_secs(2);
-/// Reasons are read one by one; more nodes than this are down for the same reason.
-const REASONS: usize = 4;
+/// Each NotReady reason takes one call. If more nodes than this are down, they probably share a cause.
+const MAX_REASONS: usize = 4;
 const NODES: &str = "/api/v1/nodes?includeObject=None&resourceVersion=0";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
-/// Nothing where this node is no part of a Kubernetes cluster. `answers`: why there is no use in asking its API server.
-pub async fn view(paths: &Paths, marks: &Marks, answers: &Result<(), Problem>) -> Option<KubeView> {
-    let member = paths.kubernetes().join("admin.conf").exists();
+/// Returns `None` if the node is not in a Kubernetes cluster. If `api_reachable` is an error, the API server is not called.
+pub async fn view(
+    paths: &Paths,
+    marks: &Marks,
+    api_reachable: &Result<(), Problem>,
+) -> Option<KubeView> {
+    let control_plane = paths.kubernetes().join("admin.conf").exists();
     let kubelet_expected = paths.kubernetes().join("kubelet.conf").exists();
-    if marks.cluster_id.is_empty() || !(member || kubelet_expected) {
+    if marks.cluster_id.is_empty() || !(control_plane || kubelet_expected) {
         return None;
     }
     let (kubelet, api) = tokio::join!(kubelet_health(LIMIT), async {
-        match answers {
-            Ok(()) if member => api_view(paths).await,
+        match api_reachable {
+            Ok(()) if control_plane => api_view(paths).await,
             Ok(()) => KubeView::default(),
             Err(problem) => KubeView {
                 api_problem: Some(problem.clone()),
@@ -43,11 +47,11 @@ pub async fn view(paths: &Paths, marks: &Marks, answers: &Result<(), Problem>) -
 
 async fn api_view(paths: &Paths) -> KubeView {
     let mut view = KubeView::default();
-    let result = timeout(LIMIT, ask(paths, &mut view)).await;
+    let result = timeout(LIMIT, query(paths, &mut view)).await;
     let result = result.unwrap_or_else(|_| {
         Err(Problem::new(
             "no-answer",
-            "the API server did not answer within 2 s",
+            "kube-apiserver did not respond within 2 s",
         ))
     });
     if let Err(problem) = result {
@@ -56,8 +60,8 @@ async fn api_view(paths: &Paths) -> KubeView {
     view
 }
 
-/// Fills in what is known; what was learnt before an error stays.
-async fn ask(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
+/// Fills in the view. Values that were read before an error are kept.
+async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
     let mut connection = Connection::open(&api::target(paths)?, LIMIT).await?;
     let ready = connection.call(Call::get("/readyz"), LIMIT).await?;
     if !ready.success() {
@@ -77,7 +81,10 @@ async fn ask(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
     view.nodes = nodes(&json(&answer)).ok_or_else(|| {
         Problem::new(
             "nodes-unknown",
-            format!("the list of nodes was answered with {}", answer.status),
+            format!(
+                "cannot list nodes: kube-apiserver returned HTTP {}",
+                answer.status
+            ),
         )
     })?;
     view.nodes_known = true;
@@ -85,7 +92,7 @@ async fn ask(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
         .nodes
         .iter_mut()
         .filter(|node| !node.ready)
-        .take(REASONS)
+        .take(MAX_REASONS)
     {
         let answer = connection
             .call(Call::get(&node_path(&node.name)), LIMIT)
@@ -99,7 +106,7 @@ fn json(answer: &Answer) -> Value {
     serde_json::from_slice(&answer.body).unwrap_or_default()
 }
 
-/// The names of the checks that fail, as `/readyz` lists them.
+/// Builds a problem that lists the failed checks of `/readyz`.
 fn not_ready(answer: &Answer) -> Problem {
     let text = String::from_utf8_lossy(&answer.body);
     let failed: Vec<&str> = text
@@ -109,15 +116,18 @@ fn not_ready(answer: &Answer) -> Problem {
         .collect();
     let mut problem = Problem::new(
         "api-not-ready",
-        format!("the API server's /readyz answers {}", answer.status),
+        format!(
+            "kube-apiserver is not ready: /readyz returned HTTP {}",
+            answer.status
+        ),
     );
     if !failed.is_empty() {
-        problem = problem.because(format!("these checks fail: {}", failed.join(", ")));
+        problem = problem.because(format!("failed checks: {}", failed.join(", ")));
     }
     problem
 }
 
-/// From the server's table; nothing if it is none.
+/// Parses the API server's table of nodes. Returns `None` if the response is not such a table.
 fn nodes(table: &Value) -> Option<Vec<KubeNode>> {
     let names: Vec<&str> = table["columnDefinitions"]
         .as_array()?
@@ -151,7 +161,7 @@ fn nodes(table: &Value) -> Option<Vec<KubeNode>> {
         .collect()
 }
 
-/// Why a node is not ready, in its kubelet's or the controller's words.
+/// The reason and message of the node's Ready condition.
 fn reason(node: &Value) -> String {
     let ready = objects::condition(&node["status"], "Ready");
     let part = |name: &str| ready[name].as_str().unwrap_or_default();

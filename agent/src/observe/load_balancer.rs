@@ -6,7 +6,7 @@ use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{BackendState, FrontendState, LoadBalancerView, Marks, Problem};
 
-/// `None` never: a node that was not made a load balancer is known not to be one.
+/// Always returns a view, because not being a load balancer is a known state.
 pub async fn view(paths: &Paths, marks: &Marks) -> Option<LoadBalancerView> {
     if marks.load_balancer.is_empty() {
         return Some(LoadBalancerView::default());
@@ -32,7 +32,7 @@ pub async fn view(paths: &Paths, marks: &Marks) -> Option<LoadBalancerView> {
     Some(view)
 }
 
-/// The digest of what was asked, as long as the file is what was written for it.
+/// The digest of the applied configuration. Fails if the file no longer matches it.
 fn digest(paths: &Paths, marks: &Marks) -> Result<String, Problem> {
     let file = paths.at(haproxy::CONFIG_FILE);
     let text = files::read_text(&file)?;
@@ -41,14 +41,14 @@ fn digest(paths: &Paths, marks: &Marks) -> Result<String, Problem> {
     }
     Err(Problem::new(
         "load-balancer-changed",
-        "HAProxy's configuration is not the one that was written for this cluster",
+        "HAProxy's configuration differs from the one that quorate wrote for this cluster",
     )
     .at(file.display().to_string())
-    .because("it was edited by hand, or its last change did not end")
-    .next("apply the cluster file again; the file is then written anew"))
+    .because("the file was edited by hand, or its last update was interrupted")
+    .next("apply the cluster file again to rewrite the configuration"))
 }
 
-/// Those of the cluster; the page of statistics is none.
+/// The cluster's frontends, without the statistics page.
 fn frontends(rows: &[Row]) -> Vec<FrontendState> {
     rows.iter()
         .filter(|row| row.is_frontend() && row.proxy != config::STATS)

@@ -10,22 +10,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// For all of them: those that are missing are unknown.
-const WITHIN: Duration = Duration::from_secs(2);
-/// Bytes that came from each member since this one's start.
+/// The timeout for all nodes together. Nodes that were not read in time are unknown.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The metric that counts the bytes received from each member since the local member started.
 const RECEIVED: &str = "etcd_network_peer_received_bytes_total{";
-/// Members answer the leader's heartbeats, of which ten come in a second unless they are set otherwise.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// Members respond to the leader's heartbeats, which are sent ten times a second by default.
+const SILENT_AFTER: Duration = Duration::from_secs(1);
 
-/// What the leader has had of each member, and when that last was another number.
+/// For each member, the bytes that the leader has received and when that count last changed.
 #[derive(Default)]
-pub struct Heard(BTreeMap<u64, (f64, Instant)>);
+pub struct PeerTraffic(BTreeMap<u64, (f64, Instant)>);
 
-pub async fn lives(paths: &Paths, names: &[String]) -> Vec<NodeLife> {
+pub async fn liveness(paths: &Paths, names: &[String]) -> Vec<NodeLife> {
     let mut lives = Vec::new();
-    let read = timeout(WITHIN, read(paths, names, &mut lives)).await;
+    let read = timeout(TIMEOUT, read(paths, names, &mut lives)).await;
     if let Ok(Err(problem)) = read {
-        tracing::debug!(%problem, "what became of silent nodes is not known");
+        tracing::debug!(%problem, "cannot read the state of unresponsive nodes");
     }
     lives
 }
@@ -38,15 +38,15 @@ async fn read(paths: &Paths, names: &[String], lives: &mut Vec<NodeLife>) -> Res
     Ok(())
 }
 
-/// Fills in which members do not answer the local one, if it leads. Its connections would say so only after 20 s, and those of the others,
-/// which have nothing to tell each other, after minutes.
-pub async fn peers(view: &mut EtcdView, heard: &mut Heard) {
+/// On the leader, fills in the members that do not respond. The leader's connections would show this only after 20 s, and the idle
+/// connections between followers only after minutes.
+pub async fn fill_peers(view: &mut EtcdView, traffic: &mut PeerTraffic) {
     if !view.running || view.members.is_empty() || view.leader != view.member_id {
-        *heard = Heard::default();
+        *traffic = PeerTraffic::default();
         return;
     }
-    if let Ok(page) = metrics::page(WITHIN).await {
-        let silent = heard.silent(&received(&page), Instant::now());
+    if let Ok(page) = metrics::page(TIMEOUT).await {
+        let silent = traffic.silent(&received(&page), Instant::now());
         let others = view.members.iter().map(|it| it.id);
         view.peers_away = others
             .filter(|id| *id != view.member_id && silent.contains(id))
@@ -55,7 +55,7 @@ pub async fn peers(view: &mut EtcdView, heard: &mut Heard) {
     }
 }
 
-impl Heard {
+impl PeerTraffic {
     fn silent(&mut self, received: &BTreeMap<u64, f64>, now: Instant) -> BTreeSet<u64> {
         for (id, bytes) in received {
             let last = self.0.entry(*id).or_insert((*bytes, now));
@@ -63,7 +63,7 @@ impl Heard {
                 *last = (*bytes, now);
             }
         }
-        let silent = |since: Instant| now.duration_since(since) >= ANSWERS_WITHIN;
+        let silent = |since: Instant| now.duration_since(since) >= SILENT_AFTER;
         let all = self.0.iter().filter(|(_, (_, since))| silent(*since));
         all.map(|(id, _)| *id).collect()
     }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_came_by_etcds_own_count() {
+    fn parses_received_bytes_from_etcd_metrics() {
         let page = "\
 # TYPE etcd_network_peer_received_bytes_total counter
 etcd_network_peer_received_bytes_total{From=\"0\"} 4240
@@ -99,19 +99,19 @@ etcd_network_peer_received_bytes_total{From=\"zz\"} 1
     }
 
     #[test]
-    fn who_sends_nothing_is_silent() {
+    fn a_member_that_sends_nothing_is_silent() {
         let begun = Instant::now();
-        let mut heard = Heard::default();
+        let mut traffic = PeerTraffic::default();
         let mut at = |ms, one, two| {
             let received = BTreeMap::from([(1, one), (2, two)]);
-            let silent = heard.silent(&received, begun + Duration::from_millis(ms));
+            let silent = traffic.silent(&received, begun + Duration::from_millis(ms));
             silent.into_iter().collect::<Vec<_>>()
         };
         assert!(at(0, 5.0, 5.0).is_empty(), "nothing is known yet");
         assert!(at(500, 6.0, 5.0).is_empty());
         assert_eq!(at(1_000, 7.0, 5.0), [2]);
         assert_eq!(at(1_500, 7.0, 5.0), [2]);
-        // It counts anew after a restart.
+        // The counter resets when etcd restarts.
         assert_eq!(at(2_000, 7.0, 1.0), [1]);
     }
 }

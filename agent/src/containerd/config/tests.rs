@@ -1,6 +1,6 @@
 use super::*;
 
-/// On a host without a configuration of its own.
+/// Renders for a host that has no configuration of its own.
 fn render(settings: &Settings, drop_ins: &BTreeMap<String, String>) -> Result<String, Problem> {
     super::render(settings, &HostConfig::default(), drop_ins)
 }
@@ -129,7 +129,7 @@ fn drop_ins_are_merged_in_order_and_win() {
 #[test]
 fn a_drop_in_that_would_have_no_effect_is_refused() {
     let table = [
-        ("1.6.20", "not toml", "no TOML"),
+        ("1.6.20", "not toml", "not valid TOML"),
         ("1.6.20", "version = 3", "version 3"),
         ("v2.0.0", "version = 2", "version 2"),
         ("1.6.20", "version = '2'", "version '2'"),

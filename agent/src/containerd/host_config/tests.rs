@@ -165,7 +165,7 @@ fn later_runs_start_from_the_backup_unless_the_file_was_edited() {
 }
 
 #[test]
-fn what_cannot_be_kept_is_named() {
+fn settings_that_cannot_be_kept_are_reported() {
     let text = "version = 2\ngrpc.address = '/run/other.sock'\n\
         [plugins.'io.containerd.grpc.v1.cri'.cni]\nbin_dir = '/srv/cni'\n";
     let (_root, paths) = host(&[(CONFIG, text)]);

@@ -1,4 +1,4 @@
-//! Files of the agent are for root alone, whatever the umask of whoever starts it.
+//! Tests that the agent's files are private to root, whatever the umask of the process.
 
 use super::*;
 use crate::paths::Paths;
@@ -7,25 +7,25 @@ use crate::state::journal::{Entry, State};
 use quorate_proto::v1::{Order, OrderResult};
 use std::process::Command;
 
-const ASKED: &str = "QUORATE_TEST_UMASK";
+const UMASK_VARIABLE: &str = "QUORATE_TEST_UMASK";
 const ID: &str = "01JD0000000000000000000001";
 
 fn mode(path: &Path) -> u32 {
     fs::symlink_metadata(path).expect("it is there").mode() & 0o777
 }
 
-/// The other half of [`modes_are_exact_under_any_umask`].
+/// Runs as a child process of [`modes_are_exact_under_any_umask`].
 #[test]
 #[ignore = "run by another test, under umask 000 and 077"]
 fn under_another_umask() {
-    let Ok(umask) = std::env::var(ASKED) else {
+    let Ok(umask) = std::env::var(UMASK_VARIABLE) else {
         return;
     };
     let root = tempfile::tempdir().expect("folder");
     let probe = root.path().join("probe");
     fs::write(&probe, "").expect("written");
     let expected = if umask == "000" { 0o666 } else { 0o600 };
-    assert_eq!(mode(&probe), expected, "the umask is what this is about");
+    assert_eq!(mode(&probe), expected, "the umask must be in effect");
 
     let paths = Paths::under(root.path());
     let authority = crate::testing::fake_coordinator::authority();
@@ -40,7 +40,7 @@ fn under_another_umask() {
     crate::state::journal::write_result(&paths, &entry, OrderResult::default()).expect("written");
     sealed::put(&paths, ID, b"secret").expect("written");
     let mut seen = 0;
-    look(root.path(), &mut |path| {
+    for_each_file(root.path(), &mut |path| {
         let name = path
             .file_name()
             .expect("a name")
@@ -68,11 +68,11 @@ fn under_another_umask() {
     assert_eq!(mode(&public), 0o600);
 }
 
-fn look(folder: &Path, each: &mut dyn FnMut(&Path)) {
+fn for_each_file(folder: &Path, each: &mut dyn FnMut(&Path)) {
     for entry in fs::read_dir(folder).expect("listed") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
-            look(&path, each);
+            for_each_file(&path, each);
         } else {
             each(&path);
         }
@@ -91,20 +91,20 @@ fn modes_are_exact_under_any_umask() {
                 "--ignored",
                 "--nocapture",
             ])
-            .env(ASKED, umask)
+            .env(UMASK_VARIABLE, umask)
             .output()
             .expect("started");
-        let said = String::from_utf8_lossy(&output.stdout);
-        let complaint = String::from_utf8_lossy(&output.stderr);
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let errors = String::from_utf8_lossy(&output.stderr);
         assert!(
-            output.status.success() && said.contains("1 passed"),
-            "{umask}: {said} {complaint}"
+            output.status.success() && printed.contains("1 passed"),
+            "{umask}: {printed} {errors}"
         );
     }
 }
 
 #[test]
-fn all_of_a_folder_is_flushed_and_what_links_lead_to_is_not() {
+fn flush_covers_the_tree_but_not_link_targets() {
     let root = tempfile::tempdir().expect("folder");
     let at = |name: &str| root.path().join(name);
     fs::create_dir_all(at("pki/etcd")).expect("made");
@@ -112,7 +112,7 @@ fn all_of_a_folder_is_flushed_and_what_links_lead_to_is_not() {
         fs::write(at(name), "x").expect("written");
     }
     std::os::unix::fs::symlink(at("elsewhere"), at("pki/link")).expect("linked");
-    let mut parts = below(&at("pki")).expect("read");
+    let mut parts = walk(&at("pki")).expect("read");
     parts.sort();
     let expected = ["pki", "pki/ca.crt", "pki/etcd", "pki/etcd/ca.key"];
     assert_eq!(parts, expected.map(at));

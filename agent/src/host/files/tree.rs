@@ -77,7 +77,7 @@ pub fn is_relocated(path: &Path) -> Result<bool, Problem> {
     Ok(meta.is_symlink() || mount(path)? != mount(parent)?)
 }
 
-/// Works on open directories, so that replacing one with a link meanwhile leads nowhere else. `path` is only for messages.
+/// Uses directory descriptors, so that swapping a directory for a link cannot redirect the removal. `path` is only for messages.
 fn remove_at(parent: BorrowedFd<'_>, name: &OsStr, mount: u64, path: &Path) -> Result<(), Problem> {
     let outcome = |result: Result<(), Errno>| match result {
         Ok(()) | Err(Errno::ENOENT) => Ok(()),

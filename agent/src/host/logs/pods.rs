@@ -99,7 +99,7 @@ pub fn read(
 
 /// The newest run of a container.
 pub struct NewestAttempt {
-    /// The folder of the container's logs, which is another one for each pod.
+    /// The directory of the container's logs, which differs for each pod.
     pub folder: PathBuf,
     pub restarts: u32,
     /// When the log was last written, or created if it is empty.

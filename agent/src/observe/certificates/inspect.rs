@@ -8,20 +8,20 @@ use quorate_pki::{inspect_pem, pair_matches, signed_by};
 use quorate_proto::v1::{CertificateInfo, Problem};
 use zeroize::Zeroizing;
 
-/// A certificate with its key, where that is known.
-struct Texts {
+/// A certificate and, if available, its key, in PEM format.
+struct Pems {
     certificate: String,
     key: Option<Zeroizing<String>>,
 }
 
-pub fn judge(source: &Source) -> CertificateInfo {
+pub fn inspect(source: &Source) -> CertificateInfo {
     let named = CertificateInfo {
         place: source.place.clone(),
         kind: source.kind.to_owned(),
         renewable: source.renewable,
         ..CertificateInfo::default()
     };
-    match read(source).and_then(|texts| describe(source, named.clone(), &texts)) {
+    match read(source).and_then(|pems| describe(source, named.clone(), &pems)) {
         Ok(info) => info,
         Err(problem) => CertificateInfo {
             problem: Some(problem),
@@ -30,22 +30,22 @@ pub fn judge(source: &Source) -> CertificateInfo {
     }
 }
 
-fn read(source: &Source) -> Result<Texts, Problem> {
+fn read(source: &Source) -> Result<Pems, Problem> {
     if source.key == Key::Kubeconfig {
         let config = Kubeconfig::read(&source.path)?;
-        return Ok(Texts {
+        return Ok(Pems {
             certificate: config.certificate_pem,
             key: Some(config.key_pem),
         });
     }
     let text = Zeroizing::new(files::read_text(&source.path)?);
     let key = match &source.key {
-        Key::Unseen => None,
-        Key::Beside => Some(text.clone()),
+        Key::Unchecked => None,
+        Key::SameFile => Some(text.clone()),
         Key::File(path) => Some(Zeroizing::new(files::read_text(path)?)),
         Key::Kubeconfig => None,
     };
-    Ok(Texts {
+    Ok(Pems {
         certificate: text.as_str().to_owned(),
         key,
     })
@@ -54,14 +54,14 @@ fn read(source: &Source) -> Result<Texts, Problem> {
 fn describe(
     source: &Source,
     named: CertificateInfo,
-    texts: &Texts,
+    pems: &Pems,
 ) -> Result<CertificateInfo, Problem> {
-    let broken = |what: String| Problem::new("certificate", what).at(&source.place);
-    let first = inspect_pem(&texts.certificate)
-        .map_err(|error| broken(format!("cannot be read: {error}")))?
+    let invalid = |what: String| Problem::new("certificate", what).at(&source.place);
+    let first = inspect_pem(&pems.certificate)
+        .map_err(|error| invalid(format!("cannot parse the certificate: {error}")))?
         .into_iter()
         .next()
-        .ok_or_else(|| broken("no certificate in it".to_owned()))?;
+        .ok_or_else(|| invalid("the file contains no certificate".to_owned()))?;
     Ok(CertificateInfo {
         subject: first.subject,
         issuer: first.issuer,
@@ -71,35 +71,37 @@ fn describe(
         issued_unix: unix(first.issued),
         serial: first.serial,
         authority: first.is_ca,
-        problem: fault(source, texts),
+        problem: verify(source, pems),
         ..named
     })
 }
 
-/// What keeps a readable certificate from being of use.
-fn fault(source: &Source, texts: &Texts) -> Option<Problem> {
-    let broken = |what: &str| Problem::new("certificate", what).at(&source.place);
-    if let Some(key) = &texts.key
-        && !pair_matches(&texts.certificate, key)
+/// Checks that the certificate matches its key and is signed by its CA.
+fn verify(source: &Source, pems: &Pems) -> Option<Problem> {
+    let invalid = |what: &str| Problem::new("certificate", what).at(&source.place);
+    if let Some(key) = &pems.key
+        && !pair_matches(&pems.certificate, key)
     {
         return Some(
-            broken("it does not belong to its key")
+            invalid("the certificate does not match its private key")
                 .because("one of the two was replaced without the other")
                 .next("renew the node's certificates"),
         );
     }
     let authority = source.authority.as_ref()?;
     let Ok(Some(authority)) = files::read_optional(authority) else {
-        return Some(broken(
-            "the authority that it is to be signed by cannot be read",
+        return Some(invalid(
+            "cannot read the CA certificate that should have signed this certificate",
         ));
     };
-    match signed_by(&texts.certificate, &String::from_utf8_lossy(&authority)) {
+    match signed_by(&pems.certificate, &String::from_utf8_lossy(&authority)) {
         Ok(true) => None,
         Ok(false) => Some(
-            broken("it is not signed by the cluster's authority on this node")
-                .because("the authority was replaced, or the file is another cluster's"),
+            invalid("the certificate is not signed by the cluster's CA on this node")
+                .because("the CA was replaced, or the file belongs to another cluster"),
         ),
-        Err(error) => Some(broken("its signature cannot be checked").because(error.to_string())),
+        Err(error) => {
+            Some(invalid("cannot verify the certificate's signature").because(error.to_string()))
+        }
     }
 }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 /// Where the key of a certificate is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Key {
-    /// Elsewhere, or a matter of its own: authorities.
-    Unseen,
+    /// The key is not checked. This applies to CAs, whose keys may be stored elsewhere.
+    Unchecked,
     File(PathBuf),
-    /// In the certificate's own file, one behind the other.
-    Beside,
+    /// In the same file as the certificate.
+    SameFile,
     /// In the kubeconfig that holds the certificate.
     Kubeconfig,
 }
@@ -19,21 +19,21 @@ pub enum Key {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
     pub path: PathBuf,
-    /// As a person on the node finds it.
+    /// The path on the host, as shown to users.
     pub place: String,
     pub kind: &'static str,
     pub key: Key,
-    /// Which authorities it is to be signed by.
+    /// The CA bundle that must have signed the certificate.
     pub authority: Option<PathBuf>,
     pub renewable: bool,
 }
 
 impl Source {
-    /// Every file that the judgement depends on, the certificate's own first.
+    /// The files that the result depends on, starting with the certificate.
     pub fn inputs(&self) -> Vec<&Path> {
         let key = match &self.key {
             Key::File(path) => Some(path.as_path()),
-            Key::Unseen | Key::Beside | Key::Kubeconfig => None,
+            Key::Unchecked | Key::SameFile | Key::Kubeconfig => None,
         };
         let authority = self.authority.as_deref();
         [Some(self.path.as_path()), key, authority]
@@ -43,7 +43,7 @@ impl Source {
     }
 }
 
-/// Name below kubeadm's pki folder, kind, and the authority's file.
+/// The name in kubeadm's pki directory, the kind, and the CA file.
 const KUBEADM: [(&str, &str, &str); 7] = [
     ("apiserver", "api-server", "ca.crt"),
     (
@@ -69,8 +69,8 @@ const KUBEADM: [(&str, &str, &str); 7] = [
         "etcd/ca.crt",
     ),
 ];
-const AUTHORITIES: [&str; 3] = ["ca.crt", "front-proxy-ca.crt", "etcd/ca.crt"];
-/// kubelet.conf only points at the kubelet's own file.
+const CAS: [&str; 3] = ["ca.crt", "front-proxy-ca.crt", "etcd/ca.crt"];
+/// kubelet.conf is not listed, because it only refers to the kubelet's certificate file.
 const KUBECONFIGS: [&str; 4] = [
     "admin.conf",
     "super-admin.conf",
@@ -105,7 +105,7 @@ fn of_kubeadm(paths: &Paths) -> Vec<Source> {
         renewable: true,
         ..source(paths, pki.join(format!("{name}.crt")), kind)
     });
-    let authorities = AUTHORITIES.map(|name| source(paths, pki.join(name), "ca"));
+    let authorities = CAS.map(|name| source(paths, pki.join(name), "ca"));
     let kubeconfigs = KUBECONFIGS.map(|name| Source {
         key: Key::Kubeconfig,
         authority: Some(pki.join("ca.crt")),
@@ -119,12 +119,12 @@ fn of_kubeadm(paths: &Paths) -> Vec<Source> {
         .collect()
 }
 
-/// The client's renews itself. A serving one that the cluster's authority has not signed is the kubelet's own, and trusted by nobody.
+/// The kubelet rotates its client certificate itself. Unless the cluster's CA issued one, its serving certificate is self-signed.
 fn of_kubelet(paths: &Paths) -> Vec<Source> {
     let folder = paths.at(KUBELET);
     let authority = Some(paths.kubernetes().join("pki/ca.crt"));
     let client = Source {
-        key: Key::Beside,
+        key: Key::SameFile,
         authority: authority.clone(),
         ..source(
             paths,
@@ -135,7 +135,7 @@ fn of_kubelet(paths: &Paths) -> Vec<Source> {
     let issued = folder.join("kubelet-server-current.pem");
     let serving = match issued.exists() {
         true => Source {
-            key: Key::Beside,
+            key: Key::SameFile,
             authority,
             ..source(paths, issued, "kubelet-serving")
         },
@@ -164,7 +164,7 @@ fn source(paths: &Paths, path: PathBuf, kind: &'static str) -> Source {
         place: paths.on_host(&path),
         path,
         kind,
-        key: Key::Unseen,
+        key: Key::Unchecked,
         authority: None,
         renewable: false,
     }

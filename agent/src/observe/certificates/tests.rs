@@ -1,4 +1,4 @@
-//! The certificates of a node, in a folder of its own.
+//! Tests the certificate report against files in a temporary directory.
 
 use super::*;
 use crate::host::files;
@@ -33,7 +33,7 @@ fn of<'a>(all: &'a [CertificateInfo], place: &str) -> &'a CertificateInfo {
 }
 
 #[test]
-fn says_what_is_there_and_what_is_wrong_with_it() {
+fn reports_certificates_and_their_problems() {
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
     let mut memory = Memory::default();
@@ -71,9 +71,9 @@ fn says_what_is_there_and_what_is_wrong_with_it() {
     for (place, what) in [
         (
             "/etc/kubernetes/pki/apiserver-kubelet-client.crt",
-            "belong to its key",
+            "does not match its private key",
         ),
-        ("/etc/kubernetes/pki/front-proxy-ca.crt", "cannot be read"),
+        ("/etc/kubernetes/pki/front-proxy-ca.crt", "cannot parse"),
         (kubelet, "not signed by"),
     ] {
         let problem = of(&all, place).problem.clone().unwrap();
@@ -82,7 +82,7 @@ fn says_what_is_there_and_what_is_wrong_with_it() {
 }
 
 #[test]
-fn a_changed_key_or_authority_is_seen() {
+fn a_changed_key_or_ca_is_detected() {
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
     let mut memory = Memory::default();

@@ -13,16 +13,16 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-/// A name server that takes longer does not hold up reports; the last answer is used.
-const LOOK_UP: Duration = Duration::from_millis(500);
-/// Open files looked at to find whose a connection is: a few milliseconds. Beyond that it stays nobody's.
-const MAX_LOOKED_AT: usize = 20_000;
+/// If DNS takes longer than this, the previous answer is used so that the report is not delayed.
+const DNS_TIMEOUT: Duration = Duration::from_millis(500);
+/// How many open files are scanned for the owners of connections, which takes a few milliseconds. Further owners stay unknown.
+const MAX_SCANNED_FILES: usize = 20_000;
 /// HAProxy's account in the Debian package.
 const HAPROXY: &str = "haproxy";
-/// This agent, in the daemon or in an order's unit.
+/// The process name of the agent, both as the daemon and in an order's unit.
 const AGENT: &str = "quorate-agent";
-/// What on a control plane is given its own API server by kubeadm, and servers that call themselves. Their connections to the member on
-/// this very node say nothing about who still needs the endpoint, should that lead here.
+/// Components that kubeadm points at the local API server, and servers that call themselves. Their connections to the local server do not
+/// count as use of the endpoint, even if the endpoint resolves to this node.
 const LOCAL: [&str; 5] = [
     "etcd",
     "kube-apiserver",
@@ -31,14 +31,14 @@ const LOCAL: [&str; 5] = [
     "kubelet",
 ];
 
-/// What is remembered: names that were resolved, and whose the connections are.
+/// Caches resolved names and the program that owns each connection.
 #[derive(Debug, Default)]
-pub struct Dials {
+pub struct Connections {
     resolved: BTreeMap<(String, u16), Vec<SocketAddr>>,
     programs: BTreeMap<u64, String>,
 }
 
-impl Dials {
+impl Connections {
     pub async fn count(
         &mut self,
         paths: &Paths,
@@ -47,20 +47,20 @@ impl Dials {
         own: Option<&Place>,
     ) -> Vec<DialCount> {
         if pace.watch.is_empty() {
-            *self = Dials::default();
+            *self = Connections::default();
             return Vec::new();
         }
         let mut targets = Vec::new();
         for endpoint in &pace.watch {
             targets.push((endpoint, self.resolve(endpoint).await));
         }
-        // A connection to an address that two of them have says nothing of which one was meant.
+        // A connection to an address that two endpoints share cannot be attributed to either.
         let shared = shared(&targets);
         for (_, addresses) in &mut targets {
             addresses.retain(|address| !shared.contains(address));
         }
         let tables = ["tcp", "tcp6"].map(|table| {
-            // The agent's own network is the machine's.
+            // The agent runs in the host's network namespace.
             fs::read_to_string(paths.at("/proc/net").join(table)).unwrap_or_default()
         });
         let mine = own_inodes(&paths.at("/proc/self/fd"));
@@ -81,7 +81,7 @@ impl Dials {
                 (endpoint, others)
             })
             .collect();
-        self.learn(paths, &found);
+        self.update_owners(paths, &found);
         found
             .into_iter()
             .map(|(endpoint, sockets)| summary(endpoint, &sockets, &self.programs, own))
@@ -93,7 +93,7 @@ impl Dials {
             return Vec::new();
         };
         let key = (endpoint.host.clone(), port);
-        let looked_up = timeout(LOOK_UP, lookup_host((endpoint.host.as_str(), port))).await;
+        let looked_up = timeout(DNS_TIMEOUT, lookup_host((endpoint.host.as_str(), port))).await;
         if let Ok(Ok(addresses)) = looked_up {
             let addresses: Vec<SocketAddr> = addresses
                 .map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()))
@@ -104,8 +104,8 @@ impl Dials {
         self.resolved.get(&key).cloned().unwrap_or_default()
     }
 
-    /// Finds whose the connections are that were not seen before; those that are gone are forgotten.
-    fn learn(&mut self, paths: &Paths, found: &[(&Endpoint, Vec<Socket>)]) {
+    /// Finds the owners of new connections and forgets closed connections.
+    fn update_owners(&mut self, paths: &Paths, found: &[(&Endpoint, Vec<Socket>)]) {
         let inodes: BTreeSet<u64> = found
             .iter()
             .flat_map(|(_, sockets)| sockets.iter().map(|it| it.inode))
@@ -119,7 +119,7 @@ impl Dials {
             return;
         }
         let owners = owners(&paths.at("/proc"), &new);
-        // Those without a known owner are remembered too, or each report would look for them.
+        // Unknown owners are cached too; otherwise every report would search for them again.
         for inode in new {
             let program = owners.get(&inode).cloned().unwrap_or_default();
             self.programs.insert(inode, program);
@@ -145,7 +145,7 @@ fn summary(
     programs: &BTreeMap<u64, String>,
     own: Option<&Place>,
 ) -> DialCount {
-    // By its address: the endpoint may be a name that leads here.
+    // Compare addresses, because the endpoint may be a name that resolves to this node.
     let own = own.and_then(|(host, port)| Some(SocketAddr::new(host.parse().ok()?, *port)));
     let program = |socket: &Socket| programs.get(&socket.inode).map_or("", String::as_str);
     let counted: Vec<&Socket> = sockets
@@ -165,21 +165,21 @@ fn summary(
     }
 }
 
-/// One that nobody can name counts as local: without the right to look into processes none can be named, and the API server stays
-/// where it is for whoever calls it on its own machine.
+/// An unknown program counts as local. Without permission to inspect processes, all programs are unknown, and a caller on the same machine
+/// can still reach the API server at its own address.
 fn is_local(program: &str) -> bool {
     program.is_empty() || LOCAL.contains(&program)
 }
 
-/// Sockets of this very process: it looks at the member's address itself.
+/// The sockets of this process, which probes the local server itself.
 fn own_inodes(folder: &Path) -> BTreeSet<u64> {
     links(folder).filter_map(|link| inode_of(&link)).collect()
 }
 
-/// Processes that may not be looked into, and those beyond the bound, own nothing here.
+/// Maps socket inodes to program names. It skips unreadable processes and stops after [`MAX_SCANNED_FILES`] files.
 fn owners(processes: &Path, wanted: &BTreeSet<u64>) -> BTreeMap<u64, String> {
     let mut found = BTreeMap::new();
-    let mut left = MAX_LOOKED_AT;
+    let mut left = MAX_SCANNED_FILES;
     for process in fs::read_dir(processes).into_iter().flatten().flatten() {
         let name = process.file_name();
         if !name.as_encoded_bytes().iter().all(u8::is_ascii_digit) {
@@ -204,7 +204,7 @@ fn links(folder: &Path) -> impl Iterator<Item = PathBuf> {
     entries.filter_map(|entry| fs::read_link(entry.path()).ok())
 }
 
-/// "socket:[12345]".
+/// Parses a link target such as `socket:[12345]`.
 fn inode_of(link: &Path) -> Option<u64> {
     let text = link.to_str()?.strip_prefix("socket:[")?;
     text.strip_suffix(']')?.parse().ok()
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_two_endpoints_tells_nothing() {
+    fn finds_addresses_shared_by_two_endpoints() {
         let (a, b, c) = ("10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1");
         let parsed = |list: &[&str]| -> Vec<SocketAddr> {
             list.iter().map(|it| it.parse().unwrap()).collect()
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn whose_connections_count() {
+    fn local_components_do_not_count_on_their_own_node() {
         let programs = [(1, "kubelet"), (2, "kube-apiserver"), (3, "curl"), (4, "")];
         let programs = programs
             .map(|(inode, name)| (inode, name.to_owned()))
@@ -267,9 +267,9 @@ mod tests {
         assert_eq!(elsewhere.programs, ["curl", "kube-apiserver", "kubelet"]);
     }
 
-    /// The test's own connections are not counted, and so another process has to dial.
+    /// The test's own connections are not counted, so another process has to connect.
     #[tokio::test]
-    async fn counts_what_another_process_dials() {
+    async fn counts_connections_of_another_process() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let _mine = TcpStream::connect(address).await.unwrap();
@@ -287,16 +287,18 @@ mod tests {
             watch: vec![endpoint(address)],
             ..Pace::default()
         };
-        let (paths, mut dials) = (Paths::default(), Dials::default());
-        let counted = dials.count(&paths, &Marks::default(), &pace, None).await;
+        let (paths, mut connections) = (Paths::default(), Connections::default());
+        let counted = connections
+            .count(&paths, &Marks::default(), &pace, None)
+            .await;
         other.kill().unwrap();
         other.wait().unwrap();
         assert_eq!(counted.len(), 1);
         assert_eq!(counted[0].established, 1);
         assert_eq!(counted[0].programs, ["bash"]);
-        let nothing = dials
+        let nothing = connections
             .count(&paths, &Marks::default(), &Pace::default(), None)
             .await;
-        assert!(nothing.is_empty() && dials.programs.is_empty());
+        assert!(nothing.is_empty() && connections.programs.is_empty());
     }
 }

@@ -8,31 +8,31 @@ use std::time::{Duration, Instant};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-/// Nothing waits for it: it is for people.
-const KEPT: Duration = Duration::from_secs(60);
-/// A name server that takes longer counts as one that does not answer.
-const LOOK_UP: Duration = Duration::from_millis(500);
-/// The present endpoint, the next, and a stray or two.
+/// The result is only shown to users, so it may be this old.
+const CACHE_TTL: Duration = Duration::from_secs(60);
+/// A slower lookup counts as failed.
+const DNS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Enough for the current endpoint, the next one, and two stale names.
 const MAX_NAMES: usize = 4;
 
 #[derive(Debug, Default)]
-pub struct Resolved {
-    looked: Option<Instant>,
+pub struct DnsCache {
+    resolved_at: Option<Instant>,
     known: Vec<ResolvedName>,
 }
 
-impl Resolved {
+impl DnsCache {
     pub async fn view(&mut self, places: &[Place]) -> Vec<ResolvedName> {
         let names = names(places);
         let same = self.known.iter().map(|it| &it.host).eq(&names);
-        if !same || self.looked.is_none_or(|at| at.elapsed() >= KEPT) {
-            // All at once: a report waits for the slowest one only.
-            let asked: Vec<_> = names.into_iter().map(look_up).map(tokio::spawn).collect();
+        if !same || self.resolved_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
+            // Resolve concurrently, so that the report waits only for the slowest lookup.
+            let lookups: Vec<_> = names.into_iter().map(look_up).map(tokio::spawn).collect();
             self.known.clear();
-            for answer in asked {
+            for answer in lookups {
                 self.known.extend(answer.await.ok());
             }
-            self.looked = Some(Instant::now());
+            self.resolved_at = Some(Instant::now());
         }
         self.known.clone()
     }
@@ -46,10 +46,10 @@ fn names(places: &[Place]) -> BTreeSet<String> {
     names.into_iter().take(MAX_NAMES).collect()
 }
 
-/// In order: name servers turn them round with each answer. Empty: none is known.
+/// Sorts the addresses, because DNS servers rotate them. The list is empty if the lookup fails.
 async fn look_up(host: String) -> ResolvedName {
     let mut addresses = BTreeSet::new();
-    if let Ok(Ok(found)) = timeout(LOOK_UP, lookup_host((host.as_str(), 0))).await {
+    if let Ok(Ok(found)) = timeout(DNS_TIMEOUT, lookup_host((host.as_str(), 0))).await {
         addresses.extend(found.map(|it| it.ip().to_canonical()));
     }
     let addresses = addresses.iter().map(ToString::to_string).collect();
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn names_only_and_each_once() {
+    async fn resolves_each_name_once_and_skips_addresses() {
         let places = [
             "localhost",
             "10.0.0.1",
@@ -70,14 +70,14 @@ mod tests {
             "none.invalid",
         ];
         let places = places.map(|host| (host.to_owned(), 6443));
-        let mut resolved = Resolved::default();
+        let mut resolved = DnsCache::default();
         let mut found = resolved.view(&places).await;
-        // A machine that is busy may not have read its own file in time.
+        // A busy machine may not read /etc/hosts within the timeout.
         for _ in 0..20 {
             if !found[0].addresses.is_empty() {
                 break;
             }
-            resolved = Resolved::default();
+            resolved = DnsCache::default();
             found = resolved.view(&places).await;
         }
         let hosts: Vec<&str> = found.iter().map(|it| it.host.as_str()).collect();

@@ -1,4 +1,4 @@
-//! The cluster's own objects, read through this node's API server and kept for a while.
+//! Reads the API objects that refer to the endpoint through this node's API server, and caches them.
 
 use crate::kube::api::{Api, cached};
 use crate::kube::endpoint;
@@ -12,89 +12,89 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// Of all of them together.
-const WITHIN: Duration = Duration::from_secs(2);
-/// At rest nothing waits for them.
-const KEPT_AT_REST: Duration = Duration::from_secs(60);
-/// Reports that come faster than this belong to an operation.
-const QUICK_MS: u32 = 5_000;
-/// At work they are read for at most this part of the time: the list of kube-proxy's pods is as long
-/// as the cluster is large.
-const SHARE: u32 = 4;
-/// They are nine calls, and API servers that start or are busy have better things to do. After an order that writes them they are read at once.
-const KEPT_AT_WORK: Duration = Duration::from_secs(2);
+/// The timeout for all calls together.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// Nothing waits for the objects while no operation is running.
+const IDLE_TTL: Duration = Duration::from_secs(60);
+/// A shorter report interval means that an operation is running.
+const OPERATION_REPORT_MS: u32 = 5_000;
+/// During an operation, the cache lasts this many times as long as the read took, because the list of kube-proxy pods grows with the
+/// cluster.
+const TTL_FACTOR: u32 = 4;
+/// A read takes nine calls, which burdens a starting or busy API server. An order that writes the objects clears the cache.
+const OPERATION_TTL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub struct Objects {
-    kept: Option<Kept>,
+    cache: Option<Cached>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct Cached {
     began: Instant,
     took: Duration,
     view: ClusterObjects,
 }
 
 impl Objects {
-    /// Nothing where there is no API server or it does not answer: what is not known is not what was known.
+    /// Returns no objects if there is no API server or it does not respond. An expired cache is never used as a fallback.
     pub async fn view(
         &mut self,
         paths: &Paths,
-        member: bool,
+        has_api_server: bool,
         pace: &Pace,
         changed: Changed,
     ) -> (Option<ClusterObjects>, Option<Problem>) {
-        if !member {
-            self.kept = None;
+        if !has_api_server {
+            self.cache = None;
             return (None, None);
         }
-        let fresh = |kept: &&Kept| is_fresh(kept, pace, changed);
-        if let Some(kept) = self.kept.as_ref().filter(fresh) {
-            return (Some(kept.told()), None);
+        let fresh = |cache: &&Cached| is_fresh(cache, pace, changed);
+        if let Some(cache) = self.cache.as_ref().filter(fresh) {
+            return (Some(cache.reported()), None);
         }
         let began = Instant::now();
-        let read = match timeout(WITHIN, read(paths)).await {
+        let read = match timeout(TIMEOUT, read(paths)).await {
             Ok(read) => read,
             Err(_) => Err(Problem::new(
                 "no-answer",
-                "the API server did not tell the cluster's objects within 2 s",
+                "kube-apiserver did not return the cluster's objects within 2 s",
             )),
         };
         match read {
             Ok(view) => {
-                let kept = Kept {
+                let cache = Cached {
                     began,
                     took: began.elapsed(),
                     view,
                 };
-                let told = kept.told();
-                self.kept = Some(kept);
-                (Some(told), None)
+                let reported = cache.reported();
+                self.cache = Some(cache);
+                (Some(reported), None)
             }
             Err(problem) => {
-                self.kept = None;
+                self.cache = None;
                 (None, Some(problem))
             }
         }
     }
 }
 
-/// Whoever waits for what an order has changed on this node is not kept waiting for them: the next report reads them again.
-fn is_fresh(kept: &Kept, pace: &Pace, changed: Changed) -> bool {
-    let kept_for = match pace.report_ms < QUICK_MS && changed != Changed::Node {
-        true => kept
+/// The report after an order that changed this node uses the cache, so that it is not delayed. The next report reads the objects again.
+fn is_fresh(cache: &Cached, pace: &Pace, changed: Changed) -> bool {
+    let ttl = match pace.report_ms < OPERATION_REPORT_MS && changed != Changed::Node {
+        true => cache
             .took
-            .saturating_mul(SHARE)
-            .clamp(KEPT_AT_WORK, KEPT_AT_REST),
-        false => KEPT_AT_REST,
+            .saturating_mul(TTL_FACTOR)
+            .clamp(OPERATION_TTL, IDLE_TTL),
+        false => IDLE_TTL,
     };
-    kept.began.elapsed() < kept_for.saturating_add(kept.took)
+    cache.began.elapsed() < ttl.saturating_add(cache.took)
 }
 
-impl Kept {
-    /// With how old it is: whoever has written the objects since is not to take it for what came of that.
-    fn told(&self) -> ClusterObjects {
+impl Cached {
+    /// Includes the age, so that the coordinator does not mistake a cached copy for the result of a later write.
+    fn reported(&self) -> ClusterObjects {
         let age = u32::try_from(self.began.elapsed().as_millis());
         ClusterObjects {
             age_ms: age.unwrap_or(u32::MAX),
@@ -103,10 +103,10 @@ impl Kept {
     }
 }
 
-/// In three strands: a rotation waits for it three times, and a busy API server takes a tenth of a second for each call.
+/// Reads over three connections, because a rotation waits for this three times and a busy API server takes 100 ms per call.
 async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
     let mut view = ClusterObjects::default();
-    let of_joiners = async {
+    let discovery = async {
         let mut api = Api::new(paths)?;
         if let Some(info) = api.get(cluster_info::PATH).await? {
             let list = api.get(TOKENS).await?.unwrap_or_default();
@@ -142,7 +142,7 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
         }
         Ok(())
     };
-    tokio::try_join!(of_joiners, of_nodes, settings)?;
+    tokio::try_join!(discovery, of_nodes, settings)?;
     Ok(view)
 }
 
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_again_when_it_is_worth_it() {
+    fn the_cache_expires_sooner_during_an_operation() {
         let second = Duration::from_secs(1);
         let now = Instant::now();
         for (age, took_ms, report_ms, fresh) in [
@@ -178,7 +178,7 @@ mod tests {
             let Some(began) = now.checked_sub(second * age) else {
                 continue;
             };
-            let kept = Kept {
+            let cache = Cached {
                 began,
                 took: Duration::from_millis(took_ms),
                 view: ClusterObjects::default(),
@@ -188,14 +188,17 @@ mod tests {
                 ..Pace::default()
             };
             assert_eq!(
-                is_fresh(&kept, &pace, Changed::Nothing),
+                is_fresh(&cache, &pace, Changed::Nothing),
                 fresh,
                 "{age} s, {took_ms}, {report_ms}"
             );
-            let after_order = is_fresh(&kept, &pace, Changed::Node);
+            let after_order = is_fresh(&cache, &pace, Changed::Node);
             assert!(after_order || age > 60, "{age} s, after an order");
-            let told = u64::from(kept.told().age_ms);
-            assert!(told >= u64::from(age) * 1_000, "{age} s: told {told}");
+            let reported = u64::from(cache.reported().age_ms);
+            assert!(
+                reported >= u64::from(age) * 1_000,
+                "{age} s: reported {reported}"
+            );
         }
     }
 }

@@ -9,14 +9,14 @@ use quorate_proto::v1::{Carrier, CarrierKind, Problem};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Files looked at in one folder: kubeadm has five static pods and as many kubeconfigs.
+/// The most files read in one directory. kubeadm has five static pods and as many kubeconfigs.
 const MAX_FILES: usize = 64;
-/// Larger ones are neither kubeconfigs nor manifests.
+/// A larger file is neither a kubeconfig nor a manifest.
 const MAX_BYTES: u64 = 1024 * 1024;
-/// In place of an address: whoever reads the file at its start only may call an earlier one, until an order starts it anew.
-const UNREAD: &str = "changed since it was last read";
+/// Reported instead of an address. A component that reads the file only at startup may use the old address until it is restarted.
+const RESTART_PENDING: &str = "changed since it was last read";
 
-/// Also the first file that could not be read. `watched`: what to look for in manifests, beside what the kubeconfigs hold.
+/// Returns the references and the first read error. Manifests are searched for `watched` and for the endpoints in the kubeconfigs.
 pub fn find(
     paths: &Paths,
     own: Option<&Place>,
@@ -35,13 +35,13 @@ pub fn find(
     let mut wanted: Vec<Place> = watched.to_vec();
     let follows = found.iter().filter(|it| it.kind() == CarrierKind::Follows);
     wanted.extend(follows.filter_map(|it| split_url(&format!("https://{}", it.value))));
-    // The node's own address stands all over its own manifests, rightly so.
+    // The node's own address is expected in its manifests.
     wanted.retain(|place| Some(place) != own);
     wanted.sort_unstable();
     wanted.dedup();
     found.extend(in_manifests(paths, &wanted));
     match pending_restarts::load(paths) {
-        Ok(due) => found.extend(due.iter().map(|name| unread(name))),
+        Ok(due) => found.extend(due.iter().map(|name| restart_pending(name))),
         Err(unreadable) => {
             problem.get_or_insert(unreadable);
         }
@@ -49,10 +49,10 @@ pub fn find(
     (found, problem)
 }
 
-fn unread(name: &str) -> Carrier {
+fn restart_pending(name: &str) -> Carrier {
     Carrier {
         place: format!("/etc/kubernetes/{name}"),
-        value: UNREAD.to_owned(),
+        value: RESTART_PENDING.to_owned(),
         kind: CarrierKind::Follows as i32,
     }
 }
@@ -85,17 +85,17 @@ fn of_kubeconfig(
         .unwrap_or_default();
     let user = place == USERS;
     let server = std::str::from_utf8(&bytes)
-        .map_err(|_| "not text".to_owned())
+        .map_err(|_| "it is not valid UTF-8".to_owned())
         .and_then(current_server);
     let server = match server {
         Ok(url) => split_url(&url),
-        // A file of another purpose that ends in .conf.
+        // Not every file that ends in .conf is a kubeconfig.
         Err(_) if !user && !KUBECONFIGS.contains(&name) => return Ok(None),
         Err(reason) => {
             return Err(
                 Problem::new("kubeconfig", format!("cannot use a kubeconfig: {reason}"))
                     .at(place)
-                    .because("it was edited by hand, or cut short"),
+                    .because("the file was edited by hand or truncated"),
             );
         }
     };
@@ -129,8 +129,8 @@ fn in_manifests(paths: &Paths, wanted: &[Place]) -> Vec<Carrier> {
     found
 }
 
-/// Plain files with this ending, in order, and no hidden ones.
-fn listed(folder: &Path, ending: &str) -> Vec<PathBuf> {
+/// The sorted regular files with this extension, except hidden ones.
+fn listed(folder: &Path, suffix: &str) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
     };
@@ -138,7 +138,7 @@ fn listed(folder: &Path, ending: &str) -> Vec<PathBuf> {
         .flatten()
         .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."))
         .map(|entry| entry.path())
-        .filter(|path| path.extension().is_some_and(|it| it == ending))
+        .filter(|path| path.extension().is_some_and(|it| it == suffix))
         .filter(|path| {
             fs::metadata(path).is_ok_and(|meta| meta.is_file() && meta.len() <= MAX_BYTES)
         })
@@ -156,7 +156,7 @@ mod tests {
     use CarrierKind::Follows;
 
     #[test]
-    fn everything_that_names_an_api_server() {
+    fn finds_every_reference_to_an_api_server() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let write = |path: &str, text: &str| {
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_a_port_is_that_of_https() {
+    fn the_port_defaults_to_443() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let file = paths.at("/etc/kubernetes/admin.conf");
@@ -238,9 +238,9 @@ mod tests {
         assert_eq!((values, problem), (vec!["api.example:443"], None));
     }
 
-    /// An order that ends between the two is to be repeated, though the file holds the endpoint.
+    /// An order that is interrupted between the write and the restart must be repeated, although the file has the endpoint.
     #[test]
-    fn a_kubelet_that_was_not_started_anew_does_not_follow_yet() {
+    fn a_pending_kubelet_restart_is_reported() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let file = paths.at("/etc/kubernetes/kubelet.conf");
@@ -253,6 +253,6 @@ mod tests {
         assert_eq!(held(&paths), ["lb:6443"]);
         let (context, _) = context_under(paths.clone(), Folder::of(&[]));
         pending_restarts::record(&context, [file.as_path()].into_iter()).unwrap();
-        assert_eq!(held(&paths), ["lb:6443", UNREAD]);
+        assert_eq!(held(&paths), ["lb:6443", RESTART_PENDING]);
     }
 }

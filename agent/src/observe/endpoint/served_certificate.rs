@@ -7,27 +7,27 @@ use quorate_proto::v1::{Problem, ServingCertificate};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// On the same machine; one that takes longer is as good as silent.
-const WITHIN: Duration = Duration::from_millis(1500);
+/// The server is local, so a slower handshake counts as failed.
+const TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Nothing where nothing of the cluster is served. `etcd`: if it is one, which logs a warning for each caller without a certificate.
+/// Returns `None` if the node runs neither server. Pass `etcd` for etcd, which logs a warning for each client without a certificate.
 pub async fn view(
-    member: Option<&Place>,
+    server: Option<&Place>,
     etcd: Option<&EtcdAccess>,
 ) -> Result<Option<ServingCertificate>, Problem> {
-    let Some((host, port)) = member else {
+    let Some((host, port)) = server else {
         return Ok(None);
     };
     let address: IpAddr = host.parse().map_err(|_| {
-        Problem::new("no-handshake", format!("{host:?} is no address"))
-            .because("the member's settings were edited by hand")
+        Problem::new("no-handshake", format!("{host:?} is not an IP address"))
+            .because("the configuration of kube-apiserver or etcd was edited by hand")
     })?;
     let client = etcd.map(EtcdAccess::tls);
     let served = look_as(
         client.as_deref(),
         SocketAddr::new(address, *port),
         host,
-        WITHIN,
+        TIMEOUT,
     )
     .await?;
     Ok(Some(reported(&served.info)))
@@ -39,7 +39,7 @@ mod tests {
     use crate::etcd::testing::TestCluster;
 
     #[tokio::test]
-    async fn a_member_that_asks_for_a_client_certificate() {
+    async fn probes_a_member_that_requires_a_client_certificate() {
         let cluster = TestCluster::start().await;
         let access = cluster.access(1);
         let (host, port) = access.authority().rsplit_once(':').unwrap();
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_look_leaves_no_warning_in_its_log() {
+    async fn a_probe_causes_no_warning_in_the_etcd_log() {
         let cluster = TestCluster::start().await;
         let access = cluster.access(1);
         let (host, port) = access.authority().rsplit_once(':').unwrap();
@@ -66,7 +66,7 @@ mod tests {
                 .matches("provide a certificate")
                 .count()
         };
-        // The last one shows that the log has come so far.
+        // The last probe causes a warning, which proves that the log is up to date.
         for etcd in [Some(&access), Some(&access), Some(&access), None] {
             view(Some(&place), etcd).await.unwrap();
         }

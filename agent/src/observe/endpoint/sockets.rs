@@ -1,8 +1,8 @@
-//! The kernel's table of TCP connections (/proc/net/tcp and tcp6). Pure.
+//! Parses the kernel's tables of TCP connections, /proc/net/tcp and /proc/net/tcp6.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The kernel's number for it.
+/// The kernel's code for the ESTABLISHED state.
 const ESTABLISHED: &str = "01";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,14 +13,14 @@ pub struct Socket {
     pub inode: u64,
 }
 
-/// Established connections to one of these; a line that cannot be read is none.
+/// The established connections to any of the targets. Malformed lines are skipped.
 pub fn to(table: &str, targets: &[SocketAddr]) -> Vec<Socket> {
     table
         .lines()
         .skip(1)
         .filter_map(established)
         .filter(|socket| targets.contains(&socket.remote))
-        // Served here, not dialled: the other side is the client.
+        // Skip the server side of a connection.
         .filter(|socket| !targets.contains(&socket.local))
         .collect()
 }
@@ -28,7 +28,7 @@ pub fn to(table: &str, targets: &[SocketAddr]) -> Vec<Socket> {
 fn established(line: &str) -> Option<Socket> {
     let mut fields = line.split_ascii_whitespace();
     let (_, local, remote) = (fields.next()?, fields.next()?, fields.next()?);
-    // Checked ahead of the rest: busy machines have many that are only being closed.
+    // Check the state first, because a busy machine has many closing connections.
     if fields.next()? != ESTABLISHED {
         return None;
     }
@@ -47,7 +47,7 @@ fn established(line: &str) -> Option<Socket> {
     })
 }
 
-/// Words of 32 bits in the machine's order, in hex; the port as it is read.
+/// Parses `HOST:PORT` in hexadecimal. The host consists of 32-bit words in native byte order.
 fn address(text: &str) -> Option<SocketAddr> {
     let (host, port) = text.split_once(':')?;
     let port = u16::from_str_radix(port, 16).ok()?;
@@ -61,7 +61,7 @@ fn address(text: &str) -> Option<SocketAddr> {
             let words = [word(0)?, word(1)?, word(2)?, word(3)?];
             let mut octets = [0; 16];
             octets.copy_from_slice(words.as_flattened());
-            // A socket for both families shows IPv4 inside IPv6.
+            // A dual-stack socket shows IPv4 addresses as IPv4-mapped IPv6 addresses.
             Ipv6Addr::from(octets).to_canonical()
         }
         _ => return None,
@@ -73,7 +73,7 @@ fn address(text: &str) -> Option<SocketAddr> {
 mod tests {
     use super::*;
 
-    /// From a real machine of little endian, shortened behind the inode.
+    /// Captured on a little-endian machine, and truncated after the inode.
     #[cfg(target_endian = "little")]
     const TABLE: &str = "\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
@@ -94,7 +94,7 @@ mod tests {
 
     #[cfg(target_endian = "little")]
     #[test]
-    fn connections_to_an_endpoint() {
+    fn finds_connections_to_an_endpoint() {
         let target = "10.77.0.50:6443".parse().unwrap();
         let found = to(TABLE, &[target]);
         let inodes: Vec<u64> = found.iter().map(|it| it.inode).collect();

@@ -15,41 +15,41 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-/// Nothing waits for what they hold.
-const KEPT: Duration = Duration::from_secs(60);
-/// A home on a file server that does not answer holds up one report by this, and no other.
-const WITHIN: Duration = Duration::from_millis(200);
-/// A machine of a cluster has few users.
+/// No operation waits for these files.
+const CACHE_TTL: Duration = Duration::from_secs(60);
+/// A home directory on an unresponsive file server delays only one report, by this long.
+const SCAN_WAIT: Duration = Duration::from_millis(200);
+/// A cluster node has few users.
 const MAX_HOMES: usize = 64;
-/// Larger ones are no kubeconfigs.
+/// A larger file is not a kubeconfig.
 const MAX_BYTES: u64 = 1024 * 1024;
-/// No name of a host is longer.
+/// The maximum length of a DNS name.
 const MAX_HOST: usize = 253;
 
 #[derive(Debug, Default)]
-pub struct Homes {
-    looked: Option<Instant>,
-    looking: Option<oneshot::Receiver<Vec<Carrier>>>,
+pub struct UserKubeconfigs {
+    scanned_at: Option<Instant>,
+    scan: Option<oneshot::Receiver<Vec<Carrier>>>,
     known: Vec<Carrier>,
 }
 
-impl Homes {
+impl UserKubeconfigs {
     pub async fn view(&mut self, paths: &Paths) -> Vec<Carrier> {
-        let mut patience = Duration::ZERO;
-        if self.looking.is_none() && self.looked.is_none_or(|at| at.elapsed() >= KEPT) {
+        let mut wait = Duration::ZERO;
+        if self.scan.is_none() && self.scanned_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
             let (sender, found) = oneshot::channel();
             let paths = paths.clone();
-            // A thread of its own: the agent does not wait for one that hangs, not even at its end.
+            // Use a detached thread, so that a hanging read blocks neither the agent nor its shutdown.
             let begun = thread::Builder::new().spawn(move || sender.send(find(&paths)));
-            self.looking = begun.is_ok().then_some(found);
-            self.looked = Some(Instant::now());
-            patience = WITHIN;
+            self.scan = begun.is_ok().then_some(found);
+            self.scanned_at = Some(Instant::now());
+            wait = SCAN_WAIT;
         }
-        if let Some(looking) = &mut self.looking
-            && let Ok(found) = timeout(patience, looking).await
+        if let Some(scan) = &mut self.scan
+            && let Ok(found) = timeout(wait, scan).await
         {
             self.known = found.unwrap_or_default();
-            self.looking = None;
+            self.scan = None;
         }
         self.known.clone()
     }
@@ -76,10 +76,10 @@ fn find(paths: &Paths) -> Vec<Carrier> {
     found
 }
 
-/// Where the user's file leads, if that is a cluster of this authority.
+/// The server in the user's kubeconfig, if that file trusts this cluster's CA.
 fn server(home: &Path, authority: &str) -> Option<(String, u16)> {
     let folder = home.join(".kube");
-    // Users may have put anything there: a link is not followed.
+    // The user controls this path, so symbolic links are not followed.
     if !fs::symlink_metadata(&folder).ok()?.is_dir() {
         return None;
     }
@@ -88,7 +88,7 @@ fn server(home: &Path, authority: &str) -> Option<(String, u16)> {
     (place.0.len() <= MAX_HOST).then_some(place)
 }
 
-/// A plain file only, and nothing that could keep a reader waiting.
+/// Reads only a regular file, since a FIFO or a device could block.
 fn read(file: &Path) -> Option<Zeroizing<String>> {
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
     let file = File::options()
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn those_of_this_cluster_and_nothing_that_a_user_could_lay_there() {
+    async fn reports_only_regular_kubeconfigs_of_this_cluster() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let write = |path: &str, text: &str| {
@@ -153,10 +153,10 @@ mod tests {
         fs::create_dir_all(pipe.parent().unwrap()).unwrap();
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
 
-        let mut homes = Homes::default();
+        let mut homes = UserKubeconfigs::default();
         let mut found = homes.view(&paths).await;
-        // A machine that is busy may take longer than a report waits.
-        while homes.looking.is_some() {
+        // On a busy machine, the scan may take longer than one report waits.
+        while homes.scan.is_some() {
             tokio::time::sleep(Duration::from_millis(10)).await;
             found = homes.view(&paths).await;
         }

@@ -5,9 +5,9 @@ use crate::host::files;
 use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
 
-/// etcd's own, where nothing else is set.
+/// etcd's default quota.
 const DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
-/// As a unit and as a static pod write it.
+/// The option in an environment file and in a static pod manifest.
 const OPTIONS: [&str; 2] = ["ETCD_QUOTA_BACKEND_BYTES=", "--quota-backend-bytes="];
 
 pub fn of_member(paths: &Paths) -> u64 {
@@ -15,11 +15,11 @@ pub fn of_member(paths: &Paths) -> u64 {
     let texts = files.iter().filter_map(|file| files::read_text(file).ok());
     texts
         .into_iter()
-        .find_map(|text| set(&text))
+        .find_map(|text| parse_quota(&text))
         .unwrap_or(DEFAULT)
 }
 
-fn set(text: &str) -> Option<u64> {
+fn parse_quota(text: &str) -> Option<u64> {
     let value = |option: &str| Some(text.split_once(option)?.1);
     let value = OPTIONS.into_iter().find_map(value)?;
     let value = value
@@ -27,7 +27,7 @@ fn set(text: &str) -> Option<u64> {
         .next()?;
     match value.parse::<i64>().ok()? {
         0 => None,
-        // Without a limit.
+        // A negative value disables the quota.
         bytes => Some(u64::try_from(bytes).unwrap_or(u64::MAX)),
     }
 }
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_way_to_set_it() {
+    fn reads_the_quota_from_the_manifest_or_the_environment_file() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         assert_eq!(of_member(&paths), DEFAULT);
@@ -52,7 +52,7 @@ mod tests {
             ("--quota-backend-bytes=0\n", None),
             ("--quota-backend-bytes=many\n", None),
         ] {
-            assert_eq!(set(text), expected, "{text}");
+            assert_eq!(parse_quota(text), expected, "{text}");
         }
     }
 }

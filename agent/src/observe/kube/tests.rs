@@ -1,4 +1,4 @@
-//! The server's answers, as they come from a real one.
+//! Tests the parsing of responses in the format of a real API server.
 
 use super::*;
 use serde_json::json;
@@ -43,7 +43,7 @@ fn reads_the_table_of_nodes() {
 }
 
 #[test]
-fn an_answer_that_is_no_table_is_not_an_empty_list() {
+fn a_response_without_a_table_is_not_an_empty_list() {
     for other in [
         json!({}),
         json!({"kind": "Status", "code": 403}),
@@ -55,7 +55,7 @@ fn an_answer_that_is_no_table_is_not_an_empty_list() {
 }
 
 #[test]
-fn tells_why_a_node_is_not_ready() {
+fn reports_why_a_node_is_not_ready() {
     let node = |ready: Value| json!({"status": {"conditions": [{"type": "DiskPressure"}, ready]}});
     let full = json!({"type": "Ready", "reason": "KubeletNotReady", "message": "cni plugin not initialized"});
     assert_eq!(
@@ -72,6 +72,6 @@ fn names_the_checks_that_fail() {
         500,
         "[+]ping ok\n[-]etcd failed: reason withheld\n[-]poststarthook/x failed: reason withheld\nreadyz check failed\n",
     ));
-    assert_eq!(problem.cause, "these checks fail: etcd, poststarthook/x");
+    assert_eq!(problem.cause, "failed checks: etcd, poststarthook/x");
     assert_eq!(not_ready(&answer(401, "")).cause, "");
 }
