@@ -15,7 +15,7 @@ use crate::paths::Paths;
 use decide::{Act, Known, Pods};
 use lease::Route;
 use quorate_proto::v1::{self, Problem};
-use record::FencePolicy;
+use record::Policy;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,7 +32,7 @@ const SAVE_INTERVAL_MS: u64 = 1_000;
 /// The interval between Lease renewals, and between checks that all pods have stopped.
 const RETRY_INTERVAL_MS: u64 = 1_500;
 /// The timeout of a Lease renewal. Several attempts fit in before the pods must stop.
-const RENEW_TIMEOUT_MS: u64 = 2_000;
+const TIMEOUT_MS: u64 = 2_000;
 
 /// The state that the coordinator session shares with the isolation thread.
 pub struct Isolation {
@@ -106,7 +106,7 @@ struct Watchdog {
     api_ms: Option<u64>,
     saved_ms: u64,
     /// The last contact that a previous agent process recorded since this boot.
-    previous_contact_ms: Option<u64>,
+    restored_ms: Option<u64>,
     renew_attempt_ms: u64,
     checked_ms: u64,
     remains: bool,
@@ -116,13 +116,13 @@ struct Watchdog {
 
 impl Watchdog {
     fn new(isolation: Arc<Isolation>, node: String) -> Self {
-        let previous_contact_ms = record::last_reached(&isolation.paths);
+        let restored_ms = record::last_reached(&isolation.paths);
         Watchdog {
             isolation,
             node,
             api_ms: None,
             saved_ms: 0,
-            previous_contact_ms,
+            restored_ms,
             renew_attempt_ms: 0,
             checked_ms: 0,
             remains: true,
@@ -173,11 +173,11 @@ impl Watchdog {
         }
         if terms.is_none() {
             record::open_gate(self.paths())?;
-            if self.previous_contact_ms.is_none() && self.saved_ms == 0 {
+            if self.restored_ms.is_none() && self.saved_ms == 0 {
                 return Ok(IDLE_INTERVAL); // Self-fencing has been off since boot.
             }
         }
-        if control_plane && self.previous_contact_ms.is_none() && self.saved_ms == 0 {
+        if control_plane && self.restored_ms.is_none() && self.saved_ms == 0 {
             // A control plane may run pods after a boot; see `decide`.
             record::allow(self.paths())?;
         }
@@ -200,7 +200,7 @@ impl Watchdog {
     }
 
     /// Arms the policy, but only while the coordinator is responding.
-    fn arm(&mut self, terms: &FencePolicy, control_plane: bool) -> Result<(), Problem> {
+    fn arm(&mut self, terms: &Policy, control_plane: bool) -> Result<(), Problem> {
         let Some(at) = self.isolation.coordinator_ms() else {
             return Ok(());
         };
@@ -218,7 +218,7 @@ impl Watchdog {
 
     fn last_ms(&self) -> Option<u64> {
         let now = self.isolation.coordinator_ms().max(self.api_ms);
-        now.max(self.previous_contact_ms)
+        now.max(self.restored_ms)
     }
 
     fn save_contact(&mut self) -> Result<(), Problem> {
@@ -232,7 +232,7 @@ impl Watchdog {
         }
     }
 
-    async fn known(&mut self, terms: Option<&FencePolicy>, control_plane: bool) -> Known {
+    async fn known(&mut self, terms: Option<&Policy>, control_plane: bool) -> Known {
         let now_ms = boot_clock::now_ms();
         let pods = record::pods(self.paths());
         if pods == Pods::Stopped && now_ms.saturating_sub(self.checked_ms) >= RETRY_INTERVAL_MS {
@@ -242,10 +242,7 @@ impl Watchdog {
         Known {
             now_ms,
             fence_ms: terms.map(|it| it.fence_ms),
-            coordinator_ms: self
-                .isolation
-                .coordinator_ms()
-                .max(self.previous_contact_ms),
+            coordinator_ms: self.isolation.coordinator_ms().max(self.restored_ms),
             api_ms: self.api_ms,
             pods,
             remains: self.remains,
@@ -253,11 +250,7 @@ impl Watchdog {
         }
     }
 
-    async fn renew_lease(
-        &mut self,
-        known: &Known,
-        terms: Option<&FencePolicy>,
-    ) -> Result<(), Problem> {
+    async fn renew_lease(&mut self, known: &Known, terms: Option<&Policy>) -> Result<(), Problem> {
         let now_ms = boot_clock::now_ms();
         if now_ms.saturating_sub(self.renew_attempt_ms) < RETRY_INTERVAL_MS {
             return Ok(());
@@ -269,10 +262,7 @@ impl Watchdog {
             (Pods::Stopped, _) => Route::Kubelet,
         };
         // Waiting for the response must not delay stopping the pods.
-        let left_ms = known
-            .left_ms()
-            .unwrap_or(RENEW_TIMEOUT_MS)
-            .min(RENEW_TIMEOUT_MS);
+        let left_ms = known.left_ms().unwrap_or(TIMEOUT_MS).min(TIMEOUT_MS);
         let within = Duration::from_millis(left_ms);
         let renewed = lease::renew(self.paths(), &self.node, route, within).await?;
         self.api_ms = Some(renewed);
@@ -342,11 +332,7 @@ mod tests {
         let mut watchdog = Watchdog::new(isolation.clone(), "w1".into());
         isolation.take(&policy(12_000));
         watchdog.tick().await.unwrap();
-        assert_eq!(
-            view(&isolation.paths),
-            None,
-            "the coordinator has not responded yet"
-        );
+        assert_eq!(view(&isolation.paths), None, "no acknowledgement yet");
         assert!(!gate(&isolation), "so the kubelet may start");
         isolation.proven(boot_clock::now_ms());
         // Simulates an earlier attempt that was killed before its last effect, with pods already allowed to run.

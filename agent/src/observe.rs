@@ -71,18 +71,18 @@ impl Observer {
         };
         let known = marks.clone().unwrap_or_default();
         let certificates = memory.certificates.view(paths);
-        let api_reachable = memory.api_startup.probe(paths).await;
+        let api_probe = memory.api_startup.probe(paths).await;
         let (host, mut etcd, mut kube, load_balancer, endpoint) = tokio::join!(
             host::facts(paths),
             etcd::view(paths, &known),
-            kube::view(paths, &known, &api_reachable),
+            kube::view(paths, &known, &api_probe),
             load_balancer::view(paths, &known),
             endpoint::view(
                 paths,
                 &known,
                 pace,
                 changed,
-                &api_reachable,
+                &api_probe,
                 &mut memory.endpoint
             ),
         );

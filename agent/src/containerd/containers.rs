@@ -160,8 +160,9 @@ mod tests {
 
     #[test]
     fn every_task_that_is_not_stopped_is_live() {
-        let table = "TASK    PID     STATUS    \naa      123     RUNNING\nbb      124     STOPPED\ncc      0       UNKNOWN\n";
-        assert_eq!(live_tasks(table), ["aa", "cc"].map(String::from).into());
+        let table = "TASK    PID     STATUS    \naa      123     RUNNING\nbb      124     STOPPED\ncc      0       UNKNOWN\ndd      13      PAUSED\n";
+        assert_eq!(Vec::from_iter(live_tasks(table)), ["aa", "cc", "dd"]);
+        assert_eq!(live_tasks(""), BTreeSet::new());
         assert_eq!(live_tasks("TASK PID STATUS\n"), BTreeSet::new());
     }
 

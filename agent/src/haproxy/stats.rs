@@ -57,11 +57,7 @@ impl Row {
 pub fn parse(table: &str) -> Option<Vec<Row>> {
     let mut lines = table.lines();
     let header = lines.next()?.strip_prefix("# ")?;
-    let columns: HashMap<&str, usize> = header
-        .split(',')
-        .enumerate()
-        .map(|(index, name)| (name, index))
-        .collect();
+    let columns: HashMap<&str, usize> = header.split(',').zip(0..).collect();
     let needed = ["pxname", "svname", "status", "type", "check_status"];
     if !needed.iter().all(|name| columns.contains_key(name)) {
         return None;
@@ -98,9 +94,8 @@ fn fields(line: &str) -> Vec<String> {
     let mut quoted = false;
     let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {
-        let field = match fields.last_mut() {
-            Some(field) => field,
-            None => return fields,
+        let Some(field) = fields.last_mut() else {
+            break;
         };
         match character {
             '"' if quoted && characters.peek() == Some(&'"') => {

@@ -52,10 +52,7 @@ pub async fn renew(
         Ok(renewed) => renewed.map(|()| begun_ms),
         Err(_) => Err(Problem::new(
             "lease-not-renewed",
-            format!(
-                "the node's Lease was not renewed within {} ms",
-                within.as_millis()
-            ),
+            format!("Lease not renewed within {} ms", within.as_millis()),
         )
         .at("kubelet.conf")),
     }
@@ -69,9 +66,9 @@ async fn renew_at_any(
     within: Duration,
 ) -> Result<(), Problem> {
     let config = Kubeconfig::read(&paths.kubernetes().join("kubelet.conf"))?;
-    let kubelet_server = config.endpoint().ok_or_else(|| {
-        Problem::new("kubeconfig", "the kubeconfig has no server").at("kubelet.conf")
-    })?;
+    let kubelet_server = config
+        .endpoint()
+        .ok_or_else(|| Problem::new("kubeconfig", "no server is set").at("kubelet.conf"))?;
     let tls = config.tls().map_err(|it| it.at("kubelet.conf"))?;
     let mut requests = JoinSet::new();
     for (index, (host, port)) in (0..).zip(servers(kubelet_server, others)) {
@@ -89,8 +86,7 @@ async fn renew_at_any(
             Err(error) => tracing::error!(%error, "a Lease renewal task failed"),
         }
     }
-    Err(failed
-        .unwrap_or_else(|| Problem::new("lease-not-renewed", "no Lease renewal request completed")))
+    Err(failed.unwrap_or_else(|| Problem::new("lease-not-renewed", "no request completed")))
 }
 
 /// The kubelet's server first, then the others shuffled, so that the nodes do not all call the same one.
@@ -121,10 +117,7 @@ async fn patch(target: &Target, node: &str, within: Duration) -> Result<(), Prob
         true => Ok(()),
         false => Err(Problem::new(
             "lease-not-renewed",
-            format!(
-                "cannot renew the node's Lease: kube-apiserver returned HTTP {}",
-                answer.status
-            ),
+            format!("Lease renewal failed with HTTP {}", answer.status),
         )
         .at(target.url())),
     }

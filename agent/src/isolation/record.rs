@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FencePolicy {
+pub struct Policy {
     pub cluster: String,
     pub fence_ms: u64,
     pub generation: u64,
@@ -42,11 +42,11 @@ fn contact_file(paths: &Paths) -> PathBuf {
 }
 
 /// Returns `None` if there is no policy, or if the node has not joined or has left the cluster that set it.
-pub fn load(paths: &Paths) -> Result<Option<FencePolicy>, Problem> {
+pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
     let Some(bytes) = files::read_optional(&policy_file(paths))? else {
         return Ok(None);
     };
-    let terms: FencePolicy = serde_json::from_slice(&bytes).map_err(|error| {
+    let terms: Policy = serde_json::from_slice(&bytes).map_err(|error| {
         Problem::new(
             "isolation-unreadable",
             format!("cannot parse the self-fencing policy: {error}"),
@@ -59,7 +59,7 @@ pub fn load(paths: &Paths) -> Result<Option<FencePolicy>, Problem> {
     Ok((joined && marks.cluster_id == terms.cluster).then_some(terms))
 }
 
-fn store(paths: &Paths, terms: &FencePolicy) -> Result<(), Problem> {
+fn store(paths: &Paths, terms: &Policy) -> Result<(), Problem> {
     files::write_json(&policy_file(paths), terms)
 }
 
@@ -69,7 +69,7 @@ pub fn take(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
         return files::remove(&policy_file(paths));
     }
     let present = load(paths)?;
-    let terms = FencePolicy {
+    let terms = Policy {
         cluster: markers::load(paths)?.cluster_id,
         fence_ms: policy.fence_ms,
         generation: policy.generation,
@@ -83,18 +83,13 @@ pub fn take(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
 }
 
 /// Arms the policy. Pods are allowed before the gate is created; otherwise the gate would block a kubelet that restarts in between.
-pub fn arm(
-    paths: &Paths,
-    terms: &FencePolicy,
-    worker: bool,
-    contact_ms: u64,
-) -> Result<(), Problem> {
+pub fn arm(paths: &Paths, terms: &Policy, worker: bool, contact_ms: u64) -> Result<(), Problem> {
     reached(paths, contact_ms)?;
     allow(paths)?;
     if worker {
         files::write_if_changed(&gate_file(paths), b"", 0o600)?;
     }
-    let armed = FencePolicy {
+    let armed = Policy {
         armed: true,
         ..terms.clone()
     };

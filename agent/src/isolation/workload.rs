@@ -25,9 +25,7 @@ pub async fn stop(paths: &Paths, node: &str) -> Result<(), Problem> {
     record::forbid(paths)?;
     // The pods are killed even if the kubelet did not stop: another node may be about to run them.
     let stopped = stop_kubelet().await;
-    kill_all(&workload_containers(paths, node).await?)
-        .await
-        .and(stopped)
+    kill_all(&containers(paths, node).await?).await.and(stopped)
 }
 
 /// Allows pods and starts the kubelet. A worker's kubelet cannot start before [`record::allow`].
@@ -51,10 +49,7 @@ async fn is_kept_down(paths: &Paths) -> bool {
 pub async fn remains(paths: &Paths, node: &str) -> bool {
     let stopped = service::active_state(kubelet::UNIT).await;
     let stopped = stopped.is_ok_and(|it| matches!(it.as_str(), "inactive" | "failed"));
-    !stopped
-        || !workload_containers(paths, node)
-            .await
-            .is_ok_and(|it| it.is_empty())
+    !stopped || !containers(paths, node).await.is_ok_and(|it| it.is_empty())
 }
 
 async fn stop_kubelet() -> Result<(), Problem> {
@@ -73,7 +68,7 @@ async fn stop_kubelet() -> Result<(), Problem> {
 }
 
 /// The running containers, except those of static pods.
-async fn workload_containers(paths: &Paths, node: &str) -> Result<BTreeSet<String>, Problem> {
+async fn containers(paths: &Paths, node: &str) -> Result<BTreeSet<String>, Problem> {
     let mut running = live_tasks(&ctr(&["tasks", "ls"]).ok().await?.stdout);
     for (namespace, name) in static_pods(paths) {
         let filter = format!(
@@ -164,17 +159,6 @@ mod tests {
                 "{stopped:?} {unit}"
             );
         }
-    }
-
-    #[test]
-    fn parses_live_tasks() {
-        let table = "TASK    PID    STATUS    \nab1     12     RUNNING\ncd2     0      STOPPED\nef3     13     PAUSED\n";
-        assert_eq!(
-            live_tasks(table),
-            BTreeSet::from(["ab1".to_owned(), "ef3".to_owned()])
-        );
-        assert!(live_tasks("TASK    PID    STATUS    \n").is_empty());
-        assert!(live_tasks("").is_empty());
     }
 
     #[test]

@@ -115,7 +115,12 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        handshake(stream, authority).await
+        let (sender, connection) = http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(|error| unreachable(&authority, &error.to_string()))?;
+        // The task ends when the sender is dropped or the stream closes. The caller sees a failure as an error of its call.
+        tokio::spawn(connection);
+        Ok(Connection { sender, authority })
     }
 
     /// Any HTTP status is a success here. A 429 with `Retry-After` means that the request was not processed, so it is sent again after that
@@ -200,22 +205,10 @@ pub async fn plain_get(
         let tcp = TcpStream::connect((host, port))
             .await
             .map_err(|error| unreachable(&place, &error.to_string()))?;
-        let mut connection = handshake(tcp, authority(host, port)).await?;
+        let mut connection = Connection::over(tcp, authority(host, port)).await?;
         connection.call(Call::get(path), within).await
     };
     with_timeout(&place, within, work).await
-}
-
-async fn handshake<S>(stream: S, authority: String) -> Result<Connection, Problem>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| unreachable(&authority, &error.to_string()))?;
-    // The task ends when the sender is dropped or the stream closes. The caller sees a failure as an error of its call.
-    tokio::spawn(connection);
-    Ok(Connection { sender, authority })
 }
 
 async fn with_timeout<T>(
@@ -287,7 +280,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stream = TcpStream::connect(address).await.unwrap();
-        let mut connection = handshake(stream, address.to_string()).await.unwrap();
+        let mut connection = Connection::over(stream, address.to_string()).await.unwrap();
         drop(listener.accept().await.unwrap());
         let call = connection.call(Call::get("/x"), Duration::from_secs(5));
         let problem = call.await.unwrap_err();

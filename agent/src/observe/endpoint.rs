@@ -35,13 +35,13 @@ impl Memory {
     }
 }
 
-/// Always returns a view, since any node may connect to the endpoint. If `api_reachable` is an error, the API server is not called.
+/// Always returns a view, since any node may connect to the endpoint. If `api_probe` is an error, the API server is not called.
 pub async fn view(
     paths: &Paths,
     marks: &Marks,
     pace: &Pace,
     changed: Changed,
-    api_reachable: &Result<(), Problem>,
+    api_probe: &Result<(), Problem>,
     memory: &mut Memory,
 ) -> EndpointView {
     let own = local_api_server::api_server(paths);
@@ -52,7 +52,7 @@ pub async fn view(
     places.extend(carriers.iter().filter_map(followed));
     let (served, dials, objects, user_kubeconfigs, resolved) = tokio::join!(
         async {
-            api_reachable.clone()?;
+            api_probe.clone()?;
             let etcd = own.is_none().then(|| EtcdAccess::locate(paths).ok()?);
             served_certificate::view(local_server.as_ref(), etcd.flatten().as_ref()).await
         },
@@ -61,7 +61,7 @@ pub async fn view(
             .count(paths, marks, pace, local_server.as_ref()),
         memory
             .objects
-            .view(paths, own.is_some() && api_reachable.is_ok(), pace, changed),
+            .view(paths, own.is_some() && api_probe.is_ok(), pace, changed),
         memory.user_kubeconfigs.view(paths),
         memory.resolved.view(&places),
     );
@@ -74,7 +74,7 @@ pub async fn view(
     EndpointView {
         carriers,
         serving,
-        problem: first([unreadable, silent, unknown]),
+        problem: unreadable.or(silent).or(unknown),
         dials,
         objects,
         resolved,
@@ -93,10 +93,6 @@ fn watched(pace: &Pace) -> Vec<Place> {
         .iter()
         .filter_map(|it| Some((it.host.clone(), port(it.port)?)))
         .collect()
-}
-
-fn first(problems: [Option<Problem>; 3]) -> Option<Problem> {
-    problems.into_iter().flatten().next()
 }
 
 #[cfg(test)]

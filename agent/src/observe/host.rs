@@ -177,14 +177,8 @@ fn mac_addresses(paths: &Paths) -> Vec<String> {
         .flatten()
         .map(|it| it.path())
         .filter(|it| it.join("device").exists())
-        .filter_map(|it| {
-            Some(
-                fs::read_to_string(it.join("address"))
-                    .ok()?
-                    .trim()
-                    .to_owned(),
-            )
-        })
+        .filter_map(|it| fs::read_to_string(it.join("address")).ok())
+        .map(|address| address.trim().to_owned())
         .collect();
     found.into_iter().take(MAX_ADDRESSES).collect()
 }

@@ -18,11 +18,11 @@ const MAX_REASONS: usize = 4;
 const NODES: &str = "/api/v1/nodes?includeObject=None&resourceVersion=0";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
-/// Returns `None` if the node is not in a Kubernetes cluster. If `api_reachable` is an error, the API server is not called.
+/// Returns `None` if the node is not in a Kubernetes cluster. If `api_probe` is an error, the API server is not called.
 pub async fn view(
     paths: &Paths,
     marks: &Marks,
-    api_reachable: &Result<(), Problem>,
+    api_probe: &Result<(), Problem>,
 ) -> Option<KubeView> {
     let control_plane = paths.kubernetes().join("admin.conf").exists();
     let kubelet_expected = paths.kubernetes().join("kubelet.conf").exists();
@@ -30,7 +30,7 @@ pub async fn view(
         return None;
     }
     let (kubelet, api) = tokio::join!(kubelet_health(LIMIT), async {
-        match api_reachable {
+        match api_probe {
             Ok(()) if control_plane => api_view(paths).await,
             Ok(()) => KubeView::default(),
             Err(problem) => KubeView {

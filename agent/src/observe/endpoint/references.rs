@@ -153,7 +153,7 @@ mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
     use crate::testing::context::{Folder, context_under};
-    use CarrierKind::Follows;
+    use CarrierKind::{Follows, Local, Outside};
 
     #[test]
     fn finds_every_reference_to_an_api_server() {
@@ -190,31 +190,15 @@ mod tests {
             .map(|it| (it.place.as_str(), it.value.as_str(), it.kind()))
             .collect();
         let expected = [
-            (
-                "/etc/kubernetes/admin.conf",
-                "lb.example:6443",
-                CarrierKind::Follows,
-            ),
-            (
-                "/etc/kubernetes/kubelet.conf",
-                "10.0.0.11:6443",
-                CarrierKind::Local,
-            ),
-            (
-                "/etc/kubernetes/scheduler.conf",
-                "lb.example:6443",
-                CarrierKind::Follows,
-            ),
-            (
-                "/etc/kubernetes/monitor.conf",
-                "lb.example:6443",
-                CarrierKind::Outside,
-            ),
+            ("/etc/kubernetes/admin.conf", "lb.example:6443", Follows),
+            ("/etc/kubernetes/kubelet.conf", "10.0.0.11:6443", Local),
+            ("/etc/kubernetes/scheduler.conf", "lb.example:6443", Follows),
+            ("/etc/kubernetes/monitor.conf", "lb.example:6443", Outside),
             ("/root/.kube/config", "[fd00::1]:6443", CarrierKind::User),
             (
                 "/etc/kubernetes/manifests/a.yaml",
                 "lb.example:6443",
-                CarrierKind::Outside,
+                Outside,
             ),
         ];
         assert_eq!(seen, expected);
@@ -227,12 +211,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let file = paths.at("/etc/kubernetes/admin.conf");
-        files::write_atomic(
-            &file,
-            kubeconfig_for("https://api.example").as_bytes(),
-            0o600,
-        )
-        .unwrap();
+        let config = kubeconfig_for("https://api.example");
+        files::write_atomic(&file, config.as_bytes(), 0o600).unwrap();
         let (found, problem) = find(&paths, None, &[]);
         let values: Vec<&str> = found.iter().map(|it| it.value.as_str()).collect();
         assert_eq!((values, problem), (vec!["api.example:443"], None));

@@ -32,13 +32,7 @@ fn established(line: &str) -> Option<Socket> {
     if fields.next()? != ESTABLISHED {
         return None;
     }
-    let (_, _, _, user) = (
-        fields.next()?,
-        fields.next()?,
-        fields.next()?,
-        fields.next()?,
-    );
-    let (_, inode) = (fields.next()?, fields.next()?);
+    let (user, inode) = (fields.nth(3)?, fields.nth(1)?);
     Some(Socket {
         local: address(local)?,
         remote: address(remote)?,
