@@ -8,6 +8,7 @@ use crate::link::enroll::{self, Options};
 use crate::orders::install::prepare_host;
 use crate::orders::snapshot::import;
 use crate::paths::Paths;
+use crate::state::identity::not_enrolled;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::token::JoinToken;
@@ -24,22 +25,22 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use zeroize::Zeroizing;
 
-/// Threads that run the agent: one that waits for the disk does not keep the other from heartbeats.
+/// With two worker threads, one can wait for the disk while the other sends heartbeats.
 const WORKERS: usize = 2;
-/// Threads for orders (a few at once), and for the hashing, locks and name look-ups that they wait for.
+/// Threads for the few concurrent orders, and for the hashing, locks and DNS lookups that they wait for.
 const BLOCKING_THREADS: usize = 32;
-/// For threads to end with the process; an order in the middle of something does not hold it up.
+/// How long to wait for threads at exit. A running order does not delay the exit further.
 const SHUTDOWN: Duration = Duration::from_secs(1);
-/// Bytes of a token on standard input.
+/// The most bytes of a token to read from standard input.
 const MAX_TOKEN: u64 = 16 * 1024;
-/// A valid status that shows no session.
+/// The exit code of `status` if the agent is not connected.
 const NOT_CONNECTED: u8 = 4;
 
-/// Agent of quorate: carries out its coordinator's orders on this machine.
+/// The quorate node agent. It runs the coordinator's orders on this machine.
 #[derive(Parser)]
 #[command(name = "quorate-agent", version)]
 pub struct Cli {
-    /// Take this folder for the root of the machine.
+    /// Use this directory as the root of the file system
     #[arg(long, global = true, hide = true, default_value = "/")]
     root: PathBuf,
     #[command(subcommand)]
@@ -48,47 +49,47 @@ pub struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run as a service (what the systemd unit does).
+    /// Run the agent in the foreground, as quorate-agent.service does
     Run,
-    /// Join this node to a coordinator.
+    /// Enroll this node with a coordinator
     Enroll {
-        /// What `quorate token create` printed; "-" reads it from standard input, out of sight of `ps`.
+        /// Join token from `quorate token create`. Use "-" to read it from standard input, which hides it from `ps`.
         token: String,
-        /// The node's name, if it is not to be the host name.
+        /// Name of the node (default: the name in the token, or the hostname)
         #[arg(long)]
         name: Option<String>,
-        /// Replace the identity that is there, and forget the orders that belonged to it.
+        /// Replace the existing identity and delete its order journal
         #[arg(long)]
         force: bool,
     },
-    /// Dial these addresses of the coordinator first; those known already stay behind them.
+    /// Add coordinator addresses, to be tried before the known ones
     Coordinator {
-        /// As `quorate restore --advertise` or `quorate init --advertise` was given them
+        /// Addresses as passed to `quorate init --advertise` or `quorate restore --advertise`
         #[arg(required = true, value_name = "HOST:PORT")]
         addresses: Vec<String>,
     },
-    /// Put a snapshot that was exported before beside this member's own, for `quorate recover --snapshot`.
+    /// Import an etcd snapshot on this node for `quorate recover --snapshot`
     Snapshot {
-        /// What `quorate snapshot export` or `etcdctl snapshot save` wrote
+        /// File written by `quorate snapshot export` or `etcdctl snapshot save`
         file: PathBuf,
     },
-    /// After `kubeadm upgrade`: have etcd stay down on this control plane again should its data be lost. Restarts etcd.
+    /// Restore the guard that keeps etcd from starting without its data. Run it after `kubeadm upgrade`; it restarts etcd.
     GuardEtcd,
-    /// Load the kernel modules, set the sysctls and turn swap off again (what the kubelet's unit does before it starts).
+    /// Load kernel modules, set sysctls and disable swap, as the kubelet's unit does before it starts
     PrepareHost,
-    /// Carry out an accepted order (what a transient unit does).
+    /// Run an accepted order (used by transient units)
     #[command(hide = true)]
     Execute { id: String },
-    /// Finish certificates whose installation was cut short (what the agent starts when it finds some).
+    /// Complete interrupted certificate installations (used by the agent at startup)
     #[command(hide = true)]
     CompletePairs,
-    /// Show identity, link and running orders. Exit code 4: not connected.
+    /// Show the node's identity, connection and running orders. Exits with code 4 if the agent is not connected.
     Status {
         /// Output format
         #[arg(short, long, value_enum, default_value_t = Format::Text)]
         output: Format,
     },
-    /// Show the version.
+    /// Print the agent's version
     Version,
 }
 
@@ -101,7 +102,7 @@ enum Format {
 pub fn main() -> ExitCode {
     log_to_stderr();
     let cli = Cli::parse();
-    // systemd sets this for what it starts.
+    // systemd sets this variable for the processes that it starts.
     let under_systemd =
         std::env::var_os("INVOCATION_ID").is_some() && !std::io::stdin().is_terminal();
     let command = match cli.command {
@@ -112,7 +113,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let done = go_on_as_root(&command, &cli.root);
+    let done = reexec_as_root(&command, &cli.root);
     match done.and_then(|()| dispatch(command, Paths::under(cli.root))) {
         Ok(code) => code,
         Err(problem) => {
@@ -122,9 +123,9 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// The line that enrols a machine is pasted by whoever has a login there.
-fn go_on_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
-    let is_for_root = match command {
+/// Re-executes the command through sudo if it needs root, because users often paste the enrollment command into an unprivileged shell.
+fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
+    let needs_root = match command {
         Command::Enroll { .. }
         | Command::Coordinator { .. }
         | Command::Snapshot { .. }
@@ -133,17 +134,17 @@ fn go_on_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
         | Command::Status { .. } => true,
         Command::Run | Command::Execute { .. } | Command::CompletePairs | Command::Version => false,
     };
-    if !is_for_root || geteuid().is_root() || root != Path::new("/") {
+    if !needs_root || geteuid().is_root() || root != Path::new("/") {
         return Ok(());
     }
     let not_root = |cause: std::io::Error| {
-        Problem::new("not-root", "only root may do this")
-            .because(format!("sudo does not start: {cause}"))
-            .next("log in as root, and run the same line again")
+        Problem::new("not-root", "this command must be run as root")
+            .because(format!("cannot run sudo: {cause}"))
+            .next("log in as root and run the command again")
     };
     let program = std::env::current_exe().map_err(not_root)?;
     let mut sudo = std::process::Command::new("sudo");
-    // Comes back only with an error.
+    // `exec` returns only on failure.
     Err(not_root(
         sudo.arg(program).args(std::env::args_os().skip(1)).exec(),
     ))
@@ -156,9 +157,9 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         Command::CompletePairs => key_pair::complete_all(&paths)?,
         Command::Enroll { token, name, force } => {
             let token = read_token(token)?;
-            in_runtime(enroll_here(&paths, &token, Options { name, force }))?;
+            in_runtime(enroll_node(&paths, &token, Options { name, force }))?;
         }
-        Command::Coordinator { addresses } => in_runtime(lead_to(&paths, &addresses))?,
+        Command::Coordinator { addresses } => in_runtime(add_endpoints(&paths, &addresses))?,
         Command::Snapshot { file } => in_runtime(add_snapshot(&paths, &file))?,
         Command::PrepareHost => in_runtime(prepare_host::prepare_host(paths))?,
         Command::GuardEtcd => guard_etcd(&paths)?,
@@ -168,7 +169,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn enroll_here(paths: &Paths, token: &JoinToken, options: Options) -> Result<(), Problem> {
+async fn enroll_node(paths: &Paths, token: &JoinToken, options: Options) -> Result<(), Problem> {
     files::make_folder(&paths.state(), 0o700)?;
     let identity = enroll::enroll(paths, token, options).await?;
     println!("enrolled as {} ({})", identity.node_name, identity.node_id);
@@ -194,7 +195,7 @@ async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
         info.id, info.revision, info.place
     );
     println!(
-        "once the agent has reported it: quorate recover --cluster NAME --snapshot {}",
+        "after the agent has reported the snapshot, run: quorate recover --cluster NAME --snapshot {}",
         info.id
     );
     Ok(())
@@ -202,15 +203,22 @@ async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
 
 fn guard_etcd(paths: &Paths) -> Result<(), Problem> {
     match etcd_data_guard::put_back(paths)? {
-        true => println!("etcd restarts; before the next control plane: quorate status"),
-        false => println!("nothing to do: etcd does not start without its data"),
+        true => println!(
+            "etcd is restarting; before you continue with the next control plane, check: quorate status"
+        ),
+        false => {
+            println!("nothing to do: etcd is already guarded against starting without its data")
+        }
     }
     Ok(())
 }
 
-async fn lead_to(paths: &Paths, addresses: &[String]) -> Result<(), Problem> {
-    let known = enroll::lead_to(paths, addresses).await?;
-    println!("the coordinator is looked for at {}", known.join(", then "));
+async fn add_endpoints(paths: &Paths, addresses: &[String]) -> Result<(), Problem> {
+    let known = enroll::add_endpoints(paths, addresses).await?;
+    println!(
+        "the agent will connect to the coordinator at {}",
+        known.join(", then ")
+    );
     if enroll::restart_daemon().await? {
         println!("quorate-agent.service is running; see: quorate-agent status");
     }
@@ -226,15 +234,17 @@ fn read_token(argument: String) -> Result<JoinToken, Problem> {
     std::io::stdin()
         .take(MAX_TOKEN)
         .read_to_string(&mut text)
-        .map_err(|error| Problem::new("token-malformed", format!("cannot read it: {error}")))?;
+        .map_err(|error| {
+            Problem::new(
+                "token-malformed",
+                format!("cannot read the token from standard input: {error}"),
+            )
+        })?;
     JoinToken::decode(&text)
 }
 
 fn show_status(paths: &Paths, output: Format) -> Result<ExitCode, Problem> {
-    let status = Status::gather(paths)?.ok_or_else(|| {
-        Problem::new("not-enrolled", "this node is not enrolled")
-            .next("get a token from the coordinator (quorate token create), then: quorate-agent enroll TOKEN")
-    })?;
+    let status = Status::gather(paths)?.ok_or_else(not_enrolled)?;
     match output {
         Format::Text => print!("{status}"),
         Format::Json => {
@@ -254,7 +264,7 @@ fn in_runtime<T>(work: impl Future<Output = Result<T, Problem>>) -> Result<T, Pr
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKERS)
         .max_blocking_threads(BLOCKING_THREADS)
-        // As much as a main thread has. Only the pages that are used count as memory.
+        // The same size as the main thread's stack. Only the pages that are used take memory.
         .thread_stack_size(8 << 20)
         .thread_keep_alive(Duration::from_secs(1))
         .enable_all()
@@ -265,9 +275,9 @@ fn in_runtime<T>(work: impl Future<Output = Result<T, Problem>>) -> Result<T, Pr
     done
 }
 
-/// Journald adds the time by itself.
+/// Sets up logging. Timestamps are omitted under journald, which adds its own.
 fn log_to_stderr() {
-    // Not an EnvFilter: its regular expressions are a part of the program that every machine would keep in memory.
+    // EnvFilter is avoided because its regular expression engine would take memory on every node.
     let asked = std::env::var("QUORATE_LOG").ok();
     let asked = asked.filter(|it| !it.is_empty());
     let filter: Targets = asked

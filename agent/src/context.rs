@@ -1,4 +1,4 @@
-//! What an order's code gets, and what it gives back.
+//! The input and the output of the code that executes an order.
 
 use crate::paths::Paths;
 use quorate_proto::v1::{
@@ -8,13 +8,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Where lines of progress go. Lines never carry secrets.
+/// Receives progress lines, which must never contain secrets.
 pub trait Progress: Send + Sync {
     fn line(&self, text: &str);
 }
 
-/// Where artifacts come from: the coordinator over mTLS, or a folder in a test.
-/// Returns the path of the verified file in the local cache.
+/// Fetches artifacts from the coordinator over mTLS, or from a directory in tests. Returns the path of the verified file in the local
+/// cache.
 #[allow(async_fn_in_trait)]
 pub trait Artifacts: Send + Sync {
     fn fetch<'a>(
@@ -47,7 +47,7 @@ impl Context {
         self.order
             .cluster
             .as_ref()
-            .ok_or_else(|| malformed("the order carries no cluster"))
+            .ok_or_else(|| malformed("the order has no cluster configuration"))
     }
 
     pub fn distro(&self) -> Result<Distro, Problem> {
@@ -58,7 +58,7 @@ impl Context {
             Distribution::Unspecified => Err(version_skew(
                 "distribution-unknown",
                 format!(
-                    "this agent knows no distribution number {}",
+                    "this agent does not support distribution number {}",
                     cluster.distribution
                 ),
             )),
@@ -69,22 +69,25 @@ impl Context {
         self.order
             .node
             .as_ref()
-            .ok_or_else(|| malformed("the order carries no node"))
+            .ok_or_else(|| malformed("the order has no node configuration"))
     }
 
     pub fn node_address(&self) -> Result<IpAddr, Problem> {
         let NodeConfig { name, address, .. } = self.node()?;
         address.parse().map_err(|_| {
-            Problem::new("address-invalid", format!("{address:?} is no IP address"))
-                .at(format!("node {name}"))
-                .next("give the node's IP address in the cluster file")
+            Problem::new(
+                "address-invalid",
+                format!("{address:?} is not an IP address"),
+            )
+            .at(format!("node {name}"))
+            .next("set the node's address to an IP address in the cluster file")
         })
     }
 
     pub fn material(&self) -> Result<&JoinMaterial, Problem> {
         self.material
             .as_deref()
-            .ok_or_else(|| malformed("the order carries no sealed part"))
+            .ok_or_else(|| malformed("the order has no join secrets"))
     }
 
     pub fn say(&self, line: impl AsRef<str>) {
@@ -96,18 +99,18 @@ impl Context {
     }
 }
 
-/// The problem of an order that lacks something this agent needs.
+/// Builds the problem for an order that lacks something that this agent needs.
 pub fn malformed(what: impl Into<String>) -> Problem {
     version_skew("order-malformed", what.into())
 }
 
 fn version_skew(code: &str, what: String) -> Problem {
     Problem::new(code, what)
-        .because("coordinator and agent of different versions")
-        .next("install the same version of both packages")
+        .because("the coordinator and the agent have different versions")
+        .next("install the same version of quorate on the coordinator and on this node")
 }
 
-/// What an order came to. `result.id`, `status` and `duration_ms` are filled in by the runner.
+/// The outcome of an order. The runner fills in `result.id`, `status` and `duration_ms`.
 #[derive(Default)]
 pub struct Outcome {
     pub result: OrderResult,

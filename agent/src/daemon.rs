@@ -1,4 +1,4 @@
-//! The agent as a service: wires identity, link, runner and renewal together, and tells systemd that it lives.
+//! Runs the agent as a service. It connects the identity, link, runner and renewal, and sends systemd's watchdog notifications.
 
 pub mod status;
 
@@ -12,7 +12,7 @@ use crate::link::renewal::Renewal;
 use crate::observe::Observer;
 use crate::paths::Paths;
 use crate::runner::executor::{Executor, built_in};
-use crate::runner::in_process::InPlace;
+use crate::runner::in_process::InProcess;
 use crate::runner::systemd::{self, Systemd};
 use crate::runner::unit::{self, Unit};
 use crate::runner::{Launcher, Runner, Settings};
@@ -27,10 +27,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// For short orders to end when the agent stops; what does not end is reported as interrupted.
+/// How long short orders may take to finish at shutdown. The rest are reported as interrupted.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
-/// Runs until a signal asks it to stop. Orders in units go on.
+/// Runs until SIGTERM or SIGINT. Orders in units keep running.
 pub async fn run(paths: Paths) -> Result<(), Problem> {
     let identity = AgentIdentity::load(&paths)?.ok_or_else(not_enrolled)?;
     files::make_folder(&paths.runtime(), 0o700)?;
@@ -56,7 +56,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     tracing::info!(
         node = identity.node_name,
         version = env!("CARGO_PKG_VERSION"),
-        "agent starts"
+        "starting the agent"
     );
     let renewal = Renewal {
         paths: paths.clone(),
@@ -76,29 +76,29 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         .await
         .is_err()
     {
-        tracing::warn!("short orders were under way and will be reported as interrupted");
+        tracing::warn!("some orders were still running and will be reported as interrupted");
     }
     status::discard(&paths);
     Ok(())
 }
 
-/// Ahead of any order: with half a pair, the API server or etcd of this node would not come up again. A failure is no reason to stay
-/// away from the coordinator.
+/// Finishes interrupted key pair installations before any order runs, because kube-apiserver and etcd cannot restart with a mismatched
+/// pair. The agent connects to the coordinator even if this fails.
 async fn complete_pairs(paths: &Paths) {
     if !key_pair::unfinished(paths) {
         return;
     }
-    tracing::warn!("the installation of a certificate was cut short; completing it");
+    tracing::warn!("completing an interrupted certificate installation");
     let completed = match sd_notify::booted() {
         Ok(true) => systemd::complete_pairs(paths).await,
         Ok(false) | Err(_) => key_pair::complete_all(paths),
     };
     if let Err(problem) = completed {
-        tracing::error!(%problem, "certificates were not completed");
+        tracing::error!(%problem, "cannot complete the certificate installation");
     }
 }
 
-/// What a transient unit runs.
+/// The entry point of a transient unit.
 pub async fn execute(paths: Paths, id: &str) -> Result<(), Problem> {
     unit::execute(&executor(&paths), id).await
 }
@@ -119,7 +119,7 @@ fn settings(
     isolation: Arc<Isolation>,
 ) -> Settings {
     let executor = Arc::new(executor(paths));
-    let short = Arc::new(InPlace {
+    let short = Arc::new(InProcess {
         executor,
         outbox: outbox.clone(),
     });
@@ -132,11 +132,11 @@ fn settings(
             outbox: outbox.clone(),
         })
     } else {
-        tracing::warn!("no systemd here: orders end with the agent");
+        tracing::warn!("systemd is not running, so orders will not survive a restart of the agent");
         short.clone()
     };
     let observer = Arc::new(Observer::new(paths.clone()));
-    let shown = paths.clone();
+    let status_paths = paths.clone();
     Settings {
         paths: paths.clone(),
         node_id: identity.node_id.clone(),
@@ -150,8 +150,8 @@ fn settings(
         announced,
         isolation,
         on_change: Box::new(move |state| {
-            if let Err(problem) = LinkStatus::of(state).store(&shown) {
-                tracing::warn!(%problem, "the status was not stored");
+            if let Err(problem) = LinkStatus::of(state).store(&status_paths) {
+                tracing::warn!(%problem, "cannot write the status file");
             }
         }),
     }
@@ -171,7 +171,7 @@ fn stop_on_signals(stop: CancellationToken) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Runs beside the link on the same runtime: if that hangs, systemd hears nothing.
+/// Shares the link's runtime, so systemd's watchdog fires if that runtime hangs.
 async fn keep_watchdog(stop: CancellationToken) {
     let Some(period) = sd_notify::watchdog_enabled() else {
         return;
@@ -187,6 +187,6 @@ async fn keep_watchdog(stop: CancellationToken) {
 
 fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        tracing::warn!(%error, "systemd was not told");
+        tracing::warn!(%error, "cannot notify systemd");
     }
 }

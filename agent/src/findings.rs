@@ -2,7 +2,7 @@
 
 use quorate_proto::v1::{Finding, Problem, Severity};
 
-/// Good news carry what was seen, so that a person can judge too.
+/// A passed check. It includes what was observed, so that the user can verify it.
 pub fn ok(name: impl Into<String>, seen: impl Into<String>) -> Finding {
     with(name, Severity::Ok, Problem::new("ok", seen))
 }
@@ -23,12 +23,12 @@ fn with(name: impl Into<String>, severity: Severity, problem: Problem) -> Findin
     }
 }
 
-/// kubeadm's way of naming a check of a path: `FileAvailable--etc-kubernetes-kubelet.conf`.
+/// Names the check of a path as kubeadm does: `FileAvailable--etc-kubernetes-kubelet.conf`.
 pub fn of_path(check: &str, path: &str) -> String {
     format!("{check}-{}", path.replace('/', "-"))
 }
 
-/// What is fatal and named as ignorable stays visible, but stops nothing.
+/// Downgrades fatal findings that are listed in `ignored`. They stay visible but no longer block.
 pub fn ignore(findings: &mut [Finding], ignored: &[String]) {
     for finding in findings {
         if finding.severity() == Severity::Fatal && is_ignored(ignored, &finding.name) {
@@ -43,7 +43,7 @@ pub fn any_fatal(findings: &[Finding]) -> bool {
         .any(|finding| finding.severity() == Severity::Fatal)
 }
 
-/// Whether the user said that this check may fail.
+/// Whether the user has chosen to ignore this check.
 pub fn is_ignored(ignored: &[String], check: &str) -> bool {
     ignored
         .iter()
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_fatal_and_named_is_ignored() {
+    fn only_listed_fatal_findings_are_ignored() {
         let problem = || Problem::new("x", "x");
         let findings = || {
             vec![

@@ -64,7 +64,7 @@ fn node(name: &str) -> NodeConfig {
     }
 }
 
-/// An order with something of everything that an agent writes down.
+/// An order with a sample of everything that an agent writes to disk.
 fn order() -> Order {
     let frontend = Frontend {
         name: "api".into(),
@@ -92,8 +92,8 @@ fn order() -> Order {
     }
 }
 
-/// The lines that a configuration may hold, however its values were chosen.
-fn is_ours(line: &str) -> bool {
+/// Whether an HAProxy configuration may contain this line, whatever its input values were.
+fn is_expected_line(line: &str) -> bool {
     let mut words = line.split_whitespace();
     let first = words.next().unwrap_or_default();
     let known = [
@@ -131,7 +131,7 @@ proptest! {
     #[test]
     fn fuzz_kubeconfigs(text in fuzz::damaged_text(&[KUBECONFIG]), server in fuzz::text()) {
         let _ = kubeconfig::current_server(&text);
-        // What is written back differs in the server alone, and is a kubeconfig again.
+        // The result is a valid kubeconfig that differs only in the server.
         if let Ok(Some(changed)) = kubeconfig::with_endpoint(&text, "https://10.0.0.9:6443") {
             prop_assert_eq!(kubeconfig::current_server(&changed), Ok("https://10.0.0.9:6443".to_owned()));
         }
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_tables_of_the_kernel(text in fuzz::damaged_text(&[SOCKETS, ROUTES, ROUTES6])) {
+    fn fuzz_kernel_tables(text in fuzz::damaged_text(&[SOCKETS, ROUTES, ROUTES6])) {
         let target: SocketAddr = "10.77.0.50:6443".parse().expect("an address");
         prop_assert!(sockets::to(&text, &[target]).iter().all(|socket| socket.remote == target));
         let routes = routes::routes_v4(&text).into_iter().chain(routes::routes_v6(&text));
@@ -153,7 +153,7 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_the_load_balancers_table(text in fuzz::damaged_text(&[STATS])) {
+    fn fuzz_haproxy_stats(text in fuzz::damaged_text(&[STATS])) {
         for row in stats::parse(&text).unwrap_or_default() {
             prop_assert!(!(row.is_server() && row.is_frontend()));
             let _ = (row.is_up(), row.detail(), row.connections());
@@ -188,7 +188,7 @@ proptest! {
         }
     }
 
-    /// Fields of another shape than kubeadm's are refused or kept, in whatever is built upon them.
+    /// Fields with an unexpected shape are rejected or preserved, and never cause a panic in a derived document.
     #[test]
     fn fuzz_shapes_of_kubeadm_documents(
         kind in prop::sample::select(vec!["ClusterConfiguration", "InitConfiguration", "JoinConfiguration"]),
@@ -213,7 +213,7 @@ proptest! {
         }
     }
 
-    /// Names are checked where the file is read; here they come as they are, and stay one value of one field.
+    /// Names are validated when the cluster file is read. Even an unvalidated name must remain a single value of a single field.
     #[test]
     fn fuzz_names_in_kubeadm_documents(name in fuzz::text(), domain in fuzz::text()) {
         let cluster = ClusterConfig { dns_domain: domain, extra_names: vec![name.clone()], ..cluster() };
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_the_environment_of_etcd(text in fuzz::text(), name in fuzz::text()) {
+    fn fuzz_etcd_environment(text in fuzz::text(), name in fuzz::text()) {
         let _ = environment::identity(&text);
         let _ = environment::settled(&text);
         let cluster = ClusterConfig { id: text, ..cluster() };
@@ -259,14 +259,14 @@ proptest! {
             texts.extend(render(&order, Family::Both));
         }
         for text in texts {
-            prop_assert!(text.lines().all(is_ours), "{}", text);
+            prop_assert!(text.lines().all(is_expected_line), "{}", text);
             prop_assert_eq!(text.lines().filter(|line| line.trim_start().starts_with("server ")).count(), 1);
             prop_assert!(intact_digest(&text).is_some());
         }
         let _ = intact_digest(&name);
     }
 
-    /// Any bytes as an order: decided on, and if taken, then under an id that is fit to be a file's name.
+    /// Every decodable order gets a decision, and an accepted order has an ID that is safe as a file name.
     #[test]
     fn fuzz_orders(bytes in fuzz::damaged(vec![order().encode_to_vec()])) {
         let Ok(order) = Order::decode(bytes.as_slice()) else { return Ok(()) };
@@ -283,19 +283,19 @@ proptest! {
         }
         fence.raise(&order);
         prop_assert!(fence.epoch >= 1);
-        // Journaled and read back, it is the same.
+        // The order survives a round trip through the journal's format.
         let entry = Entry::new(order.clone(), State::Accepted);
         let text = serde_json::to_vec(&entry).expect("JSON");
         prop_assert_eq!(serde_json::from_slice::<Entry>(&text).expect("the same form").order, order.clone());
         if let Some(Action::ConfigureLoadBalancer(action)) = &order.action
             && let Ok(text) = render(action, Family::V4)
         {
-            prop_assert!(text.lines().all(is_ours), "{}", text);
+            prop_assert!(text.lines().all(is_expected_line), "{}", text);
         }
     }
 
     #[test]
-    fn fuzz_objects_of_the_cluster(text in fuzz::damaged_text(&[KUBECONFIG, DOCUMENTS]), more in fuzz::text()) {
+    fn fuzz_cluster_objects(text in fuzz::damaged_text(&[KUBECONFIG, DOCUMENTS]), more in fuzz::text()) {
         let data = |key: &str| json!({"data": {key: text, "other": more}, "metadata": {"name": more, "annotations": more}});
         let info = data("kubeconfig");
         let _ = (cluster_info::server(&info), cluster_info::endpoint(&info), cluster_info::signed(&info));
@@ -311,7 +311,7 @@ proptest! {
 }
 
 proptest! {
-    // Each case is a file.
+    // Each case writes a file, so run fewer of them.
     #![proptest_config(proptest::test_runner::Config { cases: fuzz::config().cases / 10, ..fuzz::config() })]
 
     #[test]

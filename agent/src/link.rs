@@ -31,11 +31,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The agent behind a link. Calls come one at a time, from the link's own task, and must not wait for orders to end.
+/// The agent as the link sees it. The link's task makes one call at a time, and no call may wait for an order to finish.
 #[tonic::async_trait]
 pub trait Handler: Send + Sync + 'static {
     fn hello(&self) -> Hello;
-    /// An error ends the session: a stale coordinator.
+    /// Returns an error if the coordinator is stale, which ends the session.
     fn welcome(&self, welcome: &Welcome) -> Result<(), Problem>;
     fn deliver(&self, delivery: Delivery);
     fn acknowledge(&self, id: &str);
@@ -43,13 +43,13 @@ pub trait Handler: Send + Sync + 'static {
     fn cancel(&self, _id: &str) {}
     /// Results that the coordinator has not acknowledged.
     fn unacknowledged(&self) -> Vec<OrderResult>;
-    /// `pace`: what the coordinator last asked for in this session. `anew`: nothing is to be told from memory, as an order has ended.
-    async fn report(&self, sequence: u64, pace: Pace, anew: bool) -> NodeReport;
+    /// `pace` is the coordinator's latest request in this session. `fresh` forbids cached observations, because an order has finished.
+    async fn report(&self, sequence: u64, pace: Pace, fresh: bool) -> NodeReport;
     fn changed(&self, _state: &LinkState) {}
-    /// The coordinator has heard what was sent at that time, by the boot's clock.
+    /// The coordinator has acknowledged the heartbeat that was sent at `sent_ms` on the boot clock.
     fn heard(&self, _sent_ms: u64) {}
-    /// The node's duty to stop its pods, as the coordinator has it.
-    fn isolation(&self, _told: &Isolation) {}
+    /// Receives the coordinator's settings for stopping this node's pods when the node is isolated.
+    fn isolation(&self, _settings: &Isolation) {}
 }
 
 #[derive(Clone, Debug)]
@@ -66,11 +66,11 @@ pub enum LinkState {
 
 pub struct Link<H: Handler> {
     pub dialer: Dialer,
-    /// host:port, the preferred one first; never empty.
+    /// The coordinator's addresses as host:port, in order of preference. Never empty.
     pub endpoints: Vec<String>,
     pub handler: Arc<H>,
     pub outbox: Arc<Outbox>,
-    /// A change ends the session and dials anew at once: the certificate was renewed.
+    /// Signals that the certificate was renewed. The link then ends the session and reconnects immediately.
     pub redial: watch::Receiver<()>,
     /// The host whose logs the coordinator can read. A simulated agent has none.
     pub logs: Option<Paths>,
@@ -80,13 +80,13 @@ pub struct Link<H: Handler> {
 pub(crate) enum End {
     Stopped,
     Redial,
-    /// The coordinator said so: it stops, or a newer session took over.
+    /// The coordinator is shutting down, or a newer session has replaced this one.
     Goodbye(Goodbye),
     Failed(Failure),
 }
 
 impl<H: Handler> Link<H> {
-    /// Runs until `stop`, then says goodbye.
+    /// Keeps a session open until `stop` is cancelled, then sends a goodbye.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut backoff = Backoff::default();
         let mut position = 0;
@@ -98,7 +98,7 @@ impl<H: Handler> Link<H> {
                 .as_ref()
                 .map(|(at, _): &(Instant, Welcome)| at.elapsed());
             if let Some((_, welcome)) = &welcomed {
-                self.learn(welcome, &endpoint, &mut position);
+                self.adopt_endpoints(welcome, &endpoint, &mut position);
             }
             let mut ended = Ended {
                 lasted,
@@ -108,19 +108,20 @@ impl<H: Handler> Link<H> {
                 End::Stopped => return,
                 End::Redial => continue,
                 End::Goodbye(goodbye) => {
-                    ended.sent_away = true;
-                    ended.within = Some(Duration::from_millis(goodbye.return_within_ms.into()));
-                    said_goodbye(&endpoint, &goodbye.reason)
+                    ended.goodbye = true;
+                    ended.retry_within =
+                        Some(Duration::from_millis(goodbye.return_within_ms.into()));
+                    goodbye_problem(&endpoint, &goodbye.reason)
                 }
                 End::Failed(failure) => {
-                    ended.asked = failure.retry_after;
-                    ended.within = failure.retry_within;
+                    ended.retry_after = failure.retry_after;
+                    ended.retry_within = failure.retry_within;
                     failure.problem
                 }
             };
             position = position.wrapping_add(1);
             let again_in = backoff.next(ended, rand::random());
-            tracing::warn!(%problem, ?again_in, "no session with the coordinator");
+            tracing::warn!(%problem, ?again_in, "not connected to the coordinator");
             self.handler
                 .changed(&LinkState::Disconnected { problem, again_in });
             tokio::select! {
@@ -136,7 +137,7 @@ impl<H: Handler> Link<H> {
         stop: &CancellationToken,
         welcomed: &mut Option<(Instant, Welcome)>,
     ) -> End {
-        // What changed up to now is in the material that is dialled with.
+        // This dial already uses the current certificate, so earlier renewals need no reconnect.
         let mut redial = self.redial.clone();
         redial.mark_unchanged();
         let channel = tokio::select! {
@@ -145,15 +146,15 @@ impl<H: Handler> Link<H> {
         };
         match channel {
             Ok(channel) => {
-                let ends = session::Ends { stop, redial };
-                session::run(self, endpoint, channel, ends, welcomed).await
+                let signals = session::Signals { stop, redial };
+                session::run(self, endpoint, channel, signals, welcomed).await
             }
             Err(failure) => End::Failed(failure),
         }
     }
 
-    /// Takes over the announced endpoints, and goes on from the one that just worked.
-    fn learn(&mut self, welcome: &Welcome, endpoint: &str, position: &mut usize) {
+    /// Merges the announced endpoints into the list, and continues from the endpoint that just worked.
+    fn adopt_endpoints(&mut self, welcome: &Welcome, endpoint: &str, position: &mut usize) {
         self.endpoints = merge_endpoints(&self.endpoints, &welcome.endpoints);
         *position = self
             .endpoints
@@ -163,7 +164,7 @@ impl<H: Handler> Link<H> {
     }
 }
 
-fn said_goodbye(endpoint: &str, reason: &str) -> Problem {
+fn goodbye_problem(endpoint: &str, reason: &str) -> Problem {
     Problem::new("coordinator-goodbye", "the coordinator ended the session")
         .at(endpoint)
         .because(reason)

@@ -1,4 +1,4 @@
-//! The agent's program; everything is in the library.
+//! The `quorate-agent` binary. All of its code is in the library.
 
 fn main() -> std::process::ExitCode {
     quorate_agent::cli::main()

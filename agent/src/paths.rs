@@ -1,4 +1,4 @@
-//! Where things are on a host. One struct, so that a test can put all of it under a folder of its own.
+//! The paths on a host. They share one root, so that a test can move them all into a temporary directory.
 
 use std::path::{Path, PathBuf};
 
@@ -18,12 +18,12 @@ impl Paths {
         Paths { root: root.into() }
     }
 
-    /// Any absolute path of the host, below this root.
+    /// Resolves an absolute host path under this root.
     pub fn at(&self, absolute: &str) -> PathBuf {
         self.root.join(absolute.trim_start_matches('/'))
     }
 
-    /// The inverse of [`Paths::at`]: the path as a person on the host sees it.
+    /// The inverse of [`Paths::at`]. Returns the path as a user on the host sees it.
     pub fn on_host(&self, path: &Path) -> String {
         let inside = path.strip_prefix(&self.root).unwrap_or(path);
         format!("/{}", inside.display())
@@ -33,7 +33,7 @@ impl Paths {
         &self.root
     }
 
-    /// The agent's own state: identity, journal, marks, cached artifacts.
+    /// The agent's own state: identity, journal, completion markers and cached artifacts.
     pub fn state(&self) -> PathBuf {
         self.at("/var/lib/quorate-agent")
     }
@@ -50,7 +50,7 @@ impl Paths {
         self.state().join("artifacts")
     }
 
-    /// Snapshots of etcd, a folder for each cluster.
+    /// etcd snapshots, with one directory per cluster.
     pub fn snapshots(&self) -> PathBuf {
         self.state().join("snapshots")
     }
@@ -64,7 +64,7 @@ impl Paths {
         self.state().join("programs.json")
     }
 
-    /// Memory only (tmpfs): sealed parts of orders on their way into a unit.
+    /// A tmpfs directory. Among other things, it passes the secrets of an order to its unit.
     pub fn runtime(&self) -> PathBuf {
         self.at("/run/quorate-agent")
     }
@@ -73,7 +73,7 @@ impl Paths {
         self.at("/etc/kubernetes")
     }
 
-    /// The certificates of an etcd cluster of its own; kubeadm keeps its in /etc/kubernetes/pki.
+    /// The certificates of a standalone etcd cluster. kubeadm keeps its certificates in /etc/kubernetes/pki.
     pub fn etcd_pki(&self) -> PathBuf {
         self.at("/etc/quorate/etcd/pki")
     }

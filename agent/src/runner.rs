@@ -38,14 +38,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::task::TaskTracker;
 
-/// Orders that wait for the one that runs as a unit: more than the coordinator ever has under way on one node.
+/// The most orders that may wait for the running unit. The coordinator never has this many in progress on one node.
 pub const UNIT_QUEUE: usize = 32;
-/// Short orders that run side by side.
+/// The most short orders that run concurrently.
 pub const IN_PLACE_AT_ONCE: usize = 4;
-/// Short orders accepted and not finished.
+/// The most short orders that may be accepted but unfinished.
 pub const IN_PLACE_QUEUE: usize = 64;
 
-/// An order of this node, on its way through a launcher.
+/// An order and the name of its unit, as passed to a launcher.
 pub struct Job {
     pub order: Order,
     pub unit: String,
@@ -60,12 +60,12 @@ pub enum Ending {
     Lost(Problem),
 }
 
-/// Where orders run that have to survive a restart of the agent.
+/// Runs orders, either in the agent's process or in units that survive a restart of the agent.
 #[tonic::async_trait]
 pub trait Launcher: Send + Sync + 'static {
-    /// Starts the job and waits for its end.
+    /// Starts the job and waits for it to end.
     async fn run(&self, job: &Job) -> Ending;
-    /// Waits for the end of a job of an earlier life of the agent.
+    /// Waits for a job that was started before the agent restarted.
     async fn attach(&self, job: &Job) -> Ending;
     async fn is_active(&self, unit: &str) -> bool;
 }
@@ -78,11 +78,11 @@ pub struct Settings {
     pub paths: Paths,
     pub node_id: String,
     pub node_name: String,
-    /// Where short orders run: inside the agent.
+    /// Runs short orders inside the agent's process.
     pub short: Arc<dyn Launcher>,
     pub units: Arc<dyn Launcher>,
     pub observe: Observe,
-    /// Endpoints that a coordinator announces, for who keeps the identity.
+    /// Passes the endpoints that a coordinator announces to the task that stores the identity.
     pub announced: watch::Sender<Vec<String>>,
     pub on_change: Box<dyn Fn(&LinkState) + Send + Sync>,
     pub isolation: Arc<Isolation>,
@@ -91,68 +91,72 @@ pub struct Settings {
 pub struct Runner {
     settings: Settings,
     outbox: Arc<Outbox>,
-    book: Mutex<Book>,
+    records: Mutex<Records>,
     unit_queue: mpsc::Sender<Work>,
-    in_place: Arc<Semaphore>,
+    short_permits: Arc<Semaphore>,
     tasks: TaskTracker,
-    /// An order has written objects of the cluster since the last report was begun.
+    /// Whether an order has written Kubernetes objects since the last report started.
     wrote_objects: AtomicBool,
-    itself: std::sync::Weak<Runner>,
+    weak_self: std::sync::Weak<Runner>,
 }
 
-struct Book {
+struct Records {
     journal: Journal,
     fence: Fence,
 }
 
 impl Runner {
-    /// Opens the journal, takes up what was under way, and starts to work.
+    /// Opens the journal, recovers unfinished orders, and starts processing the queue.
     pub async fn start(settings: Settings, outbox: Arc<Outbox>) -> Result<Arc<Self>, Problem> {
         let opened = Journal::open(&settings.paths)?;
         for problem in &opened.problems {
-            tracing::error!(%problem, "an order's record is set aside");
+            tracing::error!(%problem, "quarantined a damaged journal entry");
         }
-        // The journal implies a fence too, should the stored one be lost.
+        // The journal also implies a fence, in case the stored fence was lost.
         let mut fence = fence::load(&settings.paths)?;
         fence.merge(opened.fence);
         let (unit_queue, waiting) = mpsc::channel(UNIT_QUEUE);
-        let runner = Arc::new_cyclic(|itself| Runner {
+        let runner = Arc::new_cyclic(|weak_self| Runner {
             settings,
             outbox,
-            book: Mutex::new(Book {
+            records: Mutex::new(Records {
                 journal: opened.journal,
                 fence,
             }),
             unit_queue,
-            in_place: Arc::new(Semaphore::new(IN_PLACE_AT_ONCE)),
+            short_permits: Arc::new(Semaphore::new(IN_PLACE_AT_ONCE)),
             tasks: TaskTracker::new(),
             wrote_objects: AtomicBool::new(false),
-            itself: itself.clone(),
+            weak_self: weak_self.clone(),
         });
-        let again = queue::recover(&runner).await?;
-        tokio::spawn(queue::run_units(Arc::downgrade(&runner), again, waiting));
+        let recovered = queue::recover(&runner).await?;
+        tokio::spawn(queue::run_units(
+            Arc::downgrade(&runner),
+            recovered,
+            waiting,
+        ));
         Ok(runner)
     }
 
-    /// Waits for short orders; units go on without the agent.
+    /// Waits for short orders to finish. Units keep running without the agent.
     pub async fn short_orders_done(&self) {
         self.tasks.close();
         self.tasks.wait().await;
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn receive(&self, order: Order, sealed: &[u8]) -> Result<(), Problem> {
-        let mut book = self.book();
+        let mut records = self.records();
         let entry = if is_order_id(&order.id) {
-            book.journal.get(&order.id)?
+            records.journal.get(&order.id)?
         } else {
             None
         };
-        match admission::decide(entry.as_ref(), &order, &book.fence) {
-            Decision::Start | Decision::Recompute => self.begin(&mut book, order, sealed),
+        match admission::decide(entry.as_ref(), &order, &records.fence) {
+            Decision::Start | Decision::Recompute => self.begin(&mut records, order, sealed),
             Decision::AlreadyRunning => {
                 self.outbox.accepted(&order.id);
                 Ok(())
@@ -168,39 +172,44 @@ impl Runner {
         }
     }
 
-    /// Everything that must be on disk is there before the order is accepted, and that before it starts.
-    fn begin(&self, book: &mut Book, order: Order, sealed_part: &[u8]) -> Result<(), Problem> {
+    /// Persists the order, then confirms that it is accepted, and only then starts it.
+    fn begin(
+        &self,
+        records: &mut Records,
+        order: Order,
+        sealed_part: &[u8],
+    ) -> Result<(), Problem> {
         let id = order.id.clone();
-        let place = if queue::is_queued(&order) {
+        let permit = if queue::is_queued(&order) {
             Some(self.unit_queue.try_reserve().map_err(|_| busy(&id))?)
         } else if self.tasks.len() >= IN_PLACE_QUEUE {
             return Err(busy(&id));
         } else {
             None
         };
-        if book.fence.raise(&order) {
-            fence::store(&self.settings.paths, &book.fence)?;
+        if records.fence.raise(&order) {
+            fence::store(&self.settings.paths, &records.fence)?;
         }
         if !sealed_part.is_empty() {
             sealed::put(&self.settings.paths, &id, sealed_part)?;
         }
-        book.journal.accept(order, !sealed_part.is_empty())?;
+        records.journal.accept(order, !sealed_part.is_empty())?;
         self.outbox.accepted(&id);
-        match place {
-            Some(place) => place.send(Work::Run(id)),
-            None => self.spawn_in_place(id),
+        match permit {
+            Some(permit) => permit.send(Work::Run(id)),
+            None => self.spawn_unqueued(id),
         }
         Ok(())
     }
 
-    fn spawn_in_place(&self, id: String) {
-        let (runner, slots) = (self.itself.clone(), self.in_place.clone());
+    fn spawn_unqueued(&self, id: String) {
+        let (runner, permits) = (self.weak_self.clone(), self.short_permits.clone());
         self.tasks.spawn(async move {
-            let Ok(_slot) = slots.acquire_owned().await else {
+            let Ok(_permit) = permits.acquire_owned().await else {
                 return;
             };
             if let Some(runner) = runner.upgrade() {
-                queue::run_in_place(&runner, &id).await;
+                queue::run_unqueued(&runner, &id).await;
             }
         });
     }
@@ -221,7 +230,7 @@ impl Runner {
 
     fn finish(&self, result: OrderResult, material: Option<JoinMaterial>) {
         let id = result.id.clone();
-        let entry = self.book().journal.get(&id).ok().flatten();
+        let entry = self.records().journal.get(&id).ok().flatten();
         let order = entry.map(|entry| entry.order).unwrap_or_default();
         tracing::info!(
             order = %id,
@@ -238,8 +247,8 @@ impl Runner {
         {
             self.wrote_objects.store(true, Ordering::Relaxed);
         }
-        if let Err(problem) = self.book().journal.finish(result.clone()) {
-            tracing::error!(order = id, %problem, "the result is kept in memory only");
+        if let Err(problem) = self.records().journal.finish(result.clone()) {
+            tracing::error!(order = id, %problem, "cannot store the result; keeping it in memory");
         }
         self.outbox.done(OrderDone {
             result: Some(result),
@@ -256,26 +265,29 @@ impl Runner {
 #[tonic::async_trait]
 impl Handler for Runner {
     fn hello(&self) -> Hello {
-        let book = self.book();
+        let records = self.records();
         Hello {
             node_id: self.settings.node_id.clone(),
             node_name: self.settings.node_name.clone(),
             boot_id: crate::host::machine::boot_id(&self.settings.paths),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
-            highest_epoch: book.fence.epoch,
-            epoch_proof: book.fence.proof.clone(),
+            highest_epoch: records.fence.epoch,
+            epoch_proof: records.fence.proof.clone(),
             telling: false,
             protocol: PROTOCOL,
-            running_orders: book.journal.unfinished(),
-            finished_unacknowledged: book.journal.unacknowledged(),
+            running_orders: records.journal.unfinished(),
+            finished_unacknowledged: records.journal.unacknowledged(),
         }
     }
 
     fn welcome(&self, welcome: &Welcome) -> Result<(), Problem> {
-        let mut book = self.book();
-        book.fence.admit_epoch(welcome.epoch)?;
-        if book.fence.raise_proven(welcome.epoch, &welcome.epoch_proof) {
-            fence::store(&self.settings.paths, &book.fence)?;
+        let mut records = self.records();
+        records.fence.admit_epoch(welcome.epoch)?;
+        if records
+            .fence
+            .raise_proven(welcome.epoch, &welcome.epoch_proof)
+        {
+            fence::store(&self.settings.paths, &records.fence)?;
         }
         let announced = welcome.endpoints.clone();
         self.settings.announced.send_replace(announced);
@@ -284,7 +296,7 @@ impl Handler for Runner {
 
     fn deliver(&self, delivery: Delivery) {
         let Some(order) = delivery.order else {
-            tracing::warn!("a delivery without an order");
+            tracing::warn!("ignoring a delivery that has no order");
             return;
         };
         let id = order.id.clone();
@@ -295,15 +307,15 @@ impl Handler for Runner {
     }
 
     fn acknowledge(&self, id: &str) {
-        if let Err(problem) = self.book().journal.acknowledge(id) {
-            tracing::warn!(order = id, %problem, "an acknowledgement was not recorded");
+        if let Err(problem) = self.records().journal.acknowledge(id) {
+            tracing::warn!(order = id, %problem, "cannot record the acknowledgement");
         }
     }
 
     fn cancel(&self, id: &str) {
         // The lock is held so that the order cannot finish between the check and the request, which would leave the file behind.
-        let book = self.book();
-        if book.journal.unfinished().iter().any(|it| it == id)
+        let records = self.records();
+        if records.journal.unfinished().iter().any(|it| it == id)
             && let Err(problem) = cancel::request(&self.settings.paths, id)
         {
             tracing::warn!(order = id, %problem, "cannot cancel the order");
@@ -311,15 +323,15 @@ impl Handler for Runner {
     }
 
     fn unacknowledged(&self) -> Vec<OrderResult> {
-        let mut book = self.book();
-        let ids = book.journal.unacknowledged();
+        let mut records = self.records();
+        let ids = records.journal.unacknowledged();
         ids.iter()
-            .filter_map(|id| book.journal.result(id))
+            .filter_map(|id| records.journal.result(id))
             .collect()
     }
 
-    async fn report(&self, sequence: u64, pace: Pace, anew: bool) -> NodeReport {
-        let changed = match (self.wrote_objects.swap(false, Ordering::Relaxed), anew) {
+    async fn report(&self, sequence: u64, pace: Pace, fresh: bool) -> NodeReport {
+        let changed = match (self.wrote_objects.swap(false, Ordering::Relaxed), fresh) {
             (true, _) => Changed::Objects,
             (false, true) => Changed::Node,
             (false, false) => Changed::Nothing,
@@ -335,8 +347,8 @@ impl Handler for Runner {
         self.settings.isolation.proven(sent_ms);
     }
 
-    fn isolation(&self, told: &v1::Isolation) {
-        self.settings.isolation.take(told);
+    fn isolation(&self, settings: &v1::Isolation) {
+        self.settings.isolation.take(settings);
     }
 }
 
@@ -345,9 +357,9 @@ fn kind_of(order: &Order) -> &'static str {
 }
 
 fn busy(id: &str) -> Problem {
-    Problem::new("node-busy", "too many orders wait on this node")
+    Problem::new("node-busy", "too many orders are queued on this node")
         .at(id)
-        .next("none: the coordinator orders again when earlier ones are done")
+        .next("none: the coordinator retries after earlier orders have finished")
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
-/// Written by the daemon.
+/// The part of the status that the daemon writes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LinkStatus {
     pub pid: u32,
@@ -29,7 +29,7 @@ pub struct Status {
     pub endpoints: Vec<String>,
     pub certificate_expires: String,
     pub certificate_expired: bool,
-    /// Absent: the daemon does not run.
+    /// `None` if the daemon is not running.
     pub link: Option<LinkStatus>,
     pub running_orders: Vec<String>,
 }
@@ -67,12 +67,12 @@ impl LinkStatus {
 
 pub fn discard(paths: &Paths) {
     if let Err(problem) = files::remove(&file(paths)) {
-        tracing::warn!(%problem, "the status file was not removed");
+        tracing::warn!(%problem, "cannot remove the status file");
     }
 }
 
 impl Status {
-    /// `None`: not enrolled.
+    /// Returns `None` if the node is not enrolled.
     pub fn gather(paths: &Paths) -> Result<Option<Self>, Problem> {
         let Some(identity) = AgentIdentity::load(paths)? else {
             return Ok(None);
@@ -155,7 +155,7 @@ fn time(unix_ms: i64) -> String {
         .unwrap_or_default()
 }
 
-/// Process ids are reused: only a process with our name counts.
+/// Process IDs are reused, so the process must also have this program's name.
 fn is_agent(pid: u32) -> bool {
     let name = |process: &str| std::fs::read_to_string(format!("/proc/{process}/comm")).ok();
     name(&pid.to_string()).is_some_and(|comm| Some(comm) == name("self"))

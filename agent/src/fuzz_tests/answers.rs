@@ -36,7 +36,7 @@ proptest! {
     #![proptest_config(fuzz::config())]
 
     #[test]
-    fn fuzz_the_metrics_of_etcd(text in fuzz::damaged_text(&[METRICS])) {
+    fn fuzz_etcd_metrics(text in fuzz::damaged_text(&[METRICS])) {
         if metrics::parse(&text).is_some() {
             prop_assert!(text.contains("etcd_server_has_leader "));
         }
@@ -46,7 +46,7 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_surroundings(
+    fn fuzz_listeners_and_proxy_variables(
         table in fuzz::damaged_text(&[LISTENERS]),
         variables in fuzz::damaged_text(&[VARIABLES]),
         address in fuzz::text(),
@@ -59,11 +59,11 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_requests_of_kubelets(text in fuzz::damaged_text(&[REQUESTS]), user in fuzz::text()) {
+    fn fuzz_kubelet_serving_csrs(text in fuzz::damaged_text(&[REQUESTS]), user in fuzz::text()) {
         let Ok(mut list) = serde_json::from_str::<Value>(&text) else { return Ok(()) };
         let nodes = serving_csrs::nodes(&list);
         prop_assert!(nodes.len() <= serving_csrs::pending(&list).len());
-        // Only who has logged in as a node is one.
+        // Only a user that is authenticated as a node counts as a node.
         if let Some(spec) = list.pointer_mut("/items/1/spec").and_then(Value::as_object_mut) {
             spec.insert("username".to_owned(), user.clone().into());
             let named = |node: &String| user == format!("system:node:{node}");
@@ -74,9 +74,9 @@ proptest! {
         }
     }
 
-    /// Whatever Ceph's tools say: a yes only upon a status that is well, or that warns.
+    /// For any output of Ceph's tools, the check passes only if the status is HEALTH_OK or HEALTH_WARN.
     #[test]
-    fn fuzz_answers_of_ceph(
+    fn fuzz_ceph_output(
         status in fuzz::damaged_text(&[STATUS]),
         tree in fuzz::damaged_text(&["[0, 3, 18446744073709551615]"]),
         hosts in fuzz::damaged_text(&[r#"{"n1":["a"]}"#]),
@@ -96,9 +96,9 @@ proptest! {
         }
     }
 
-    /// Whatever is merged is TOML again, of the version that this containerd reads.
+    /// The merged configuration is always valid TOML, in the version that this containerd reads.
     #[test]
-    fn fuzz_drop_ins_of_containerd(
+    fn fuzz_containerd_drop_ins(
         one in fuzz::damaged_text(&[DROP_IN]),
         other in fuzz::damaged_text(&[DROP_IN, "version = '2'", "plugins = 1", "[plugins]\nx.y = {}"]),
         version in fuzz::text(),

@@ -22,9 +22,9 @@ fn pods() -> Value {
     }]})
 }
 
-/// Still JSON, with something else at one place.
-fn bent(original: Value) -> impl Strategy<Value = Value> {
-    let way = prop::collection::vec(any::<prop::sample::Index>(), 0..7);
+/// Replaces one value in a JSON document with a value of another shape.
+fn mutated(original: Value) -> impl Strategy<Value = Value> {
+    let path = prop::collection::vec(any::<prop::sample::Index>(), 0..7);
     let other = prop::sample::select(vec![
         json!(null),
         json!(-1),
@@ -32,20 +32,20 @@ fn bent(original: Value) -> impl Strategy<Value = Value> {
         json!([[]]),
         json!({}),
     ]);
-    (way, other).prop_map(move |(way, other)| {
+    (path, other).prop_map(move |(path, other)| {
         let mut value = original.clone();
-        replace(&mut value, &way, other);
+        replace(&mut value, &path, other);
         value
     })
 }
 
-fn replace(value: &mut Value, way: &[prop::sample::Index], other: Value) {
+fn replace(value: &mut Value, path: &[prop::sample::Index], other: Value) {
     let mut parts: Vec<&mut Value> = match value {
         Value::Array(items) => items.iter_mut().collect(),
         Value::Object(fields) => fields.values_mut().collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
     };
-    match way.split_first().filter(|_| !parts.is_empty()) {
+    match path.split_first().filter(|_| !parts.is_empty()) {
         Some((next, rest)) => replace(parts.swap_remove(next.index(parts.len())), rest, other),
         None => *value = other,
     }
@@ -55,9 +55,9 @@ proptest! {
     #![proptest_config(fuzz::config())]
 
     #[test]
-    fn fuzz_the_manifest_of_etcd(text in prop_oneof![
+    fn fuzz_etcd_manifest(text in prop_oneof![
         fuzz::damaged_text(&[SAMPLE]),
-        bent(serde_saphyr::from_str(SAMPLE).expect("YAML")).prop_map(|it| it.to_string()),
+        mutated(serde_saphyr::from_str(SAMPLE).expect("YAML")).prop_map(|it| it.to_string()),
     ]) {
         if let Ok(forced) = etcd_manifest::starting(&text, Start::Forced) {
             prop_assert!(etcd_manifest::is_forced(&forced));
@@ -70,15 +70,15 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_nodes(node in bent(node())) {
+    fn fuzz_nodes(node in mutated(node())) {
         prop_assert!(!objects::is_ready(&node));
         prop_assert!(nodes::is_tainted(nodes::taint(&node).as_ref().unwrap_or(&node)));
         prop_assert!(nodes::untaint(&node).is_none_or(|patch| !nodes::is_tainted(&patch)));
     }
 
-    /// Never more than the very pod that was read.
+    /// A deletion applies only to the exact pod that was read.
     #[test]
-    fn fuzz_pods(list in bent(pods())) {
+    fn fuzz_pods(list in mutated(pods())) {
         for pod in pods::to_free(&list, &nodes::out_of_service()) {
             prop_assert_eq!(&pods::deletion(pod)["preconditions"]["uid"], &pod["metadata"]["uid"]);
             prop_assert!(pods::failed(pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));

@@ -10,7 +10,7 @@ use super::failure::Failure;
 use crate::context::Artifacts;
 use crate::paths::Paths;
 use crate::state::identity::AgentIdentity;
-use cache::{Digest, Slot};
+use cache::{CacheEntry, Digest};
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{ArtifactRef, FetchArtifactRequest, Problem};
 use std::error::Error;
@@ -21,17 +21,17 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tonic::transport::Channel;
 
-/// Broken streams in a row that brought nothing; one that brought something does not count.
+/// The most consecutive attempts that may fail without receiving any data.
 const MAX_STALLED: u32 = 5;
-/// Before the next try after a break; times the number of breaks in a row.
+/// The delay before a retry, multiplied by the number of consecutive stalled attempts.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Thousands may find no place: each asks again at a moment of its own within this.
-const CROWDED: Duration = Duration::from_secs(10);
-/// Silence in the middle of a stream.
+/// If the coordinator has too many downloads, each agent retries at a random moment within this time.
+const BUSY_RETRY_WINDOW: Duration = Duration::from_secs(10);
+/// The longest wait for the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// A wrong digest is most likely a damaged part of an earlier time: it is fetched anew once.
+/// A digest mismatch is most likely caused by a damaged partial download, so the file is downloaded once more.
 const ROUNDS: u32 = 2;
-/// For an artifact of unknown size: larger than any image archive.
+/// The limit for an artifact of unknown size. It is larger than any image archive.
 const MAX_SIZE: u64 = 8 * 1024 * 1024 * 1024;
 
 pub struct FromCoordinator {
@@ -39,12 +39,12 @@ pub struct FromCoordinator {
 }
 
 /// Why a stream ended early.
-enum Break {
-    /// Worth another try from where it stopped.
-    Passing(Problem),
-    /// The coordinator has no place for another download: tried for as long as the order has time.
-    Crowded,
-    Final(Problem),
+enum StreamError {
+    /// The download can resume where it stopped.
+    Transient(Problem),
+    /// The coordinator has too many downloads. The agent retries until the order times out.
+    Busy,
+    Permanent(Problem),
 }
 
 impl FromCoordinator {
@@ -54,64 +54,70 @@ impl FromCoordinator {
 
     async fn fetch_checked(&self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
         let digest = Digest::parse(&artifact.digest)?;
-        let slot = Slot::open(&self.paths.artifacts(), &digest)?;
-        // Shared by orders of this process and of units: the second one finds the file complete.
-        let _lock = slot.lock().await?;
-        if !slot.is_complete(artifact.size)? {
-            self.download(artifact, &digest, &slot).await?;
+        let entry = CacheEntry::open(&self.paths.artifacts(), &digest)?;
+        // Orders in this process and in units share the lock. The second order finds the file complete.
+        let _lock = entry.lock().await?;
+        if !entry.is_complete(artifact.size)? {
+            self.download(artifact, &digest, &entry).await?;
         }
-        slot.named(&artifact.name)
+        entry.link_as(&artifact.name)
     }
 
     async fn download(
         &self,
         artifact: &ArtifactRef,
         digest: &Digest,
-        slot: &Slot,
+        entry: &CacheEntry,
     ) -> Result<(), Problem> {
         for _ in 0..ROUNDS {
-            self.receive(artifact, slot).await?;
-            if slot.digest_of_part().await? == *digest {
-                return slot.complete();
+            self.receive(artifact, entry).await?;
+            if entry.digest_of_part().await? == *digest {
+                return entry.complete();
             }
-            tracing::warn!(artifact = artifact.name, "wrong digest, removed");
-            slot.discard_part()?;
+            tracing::warn!(
+                artifact = artifact.name,
+                "discarding a download with the wrong digest"
+            );
+            entry.discard_part()?;
         }
         Err(Problem::new(
             "artifact-digest",
-            format!("{} does not have the promised digest", artifact.name),
+            format!("{} does not match its expected digest", artifact.name),
         )
         .at(&artifact.digest)
-        .because("the file was changed or damaged on the coordinator or on the way")
+        .because("the file was changed or damaged on the coordinator or in transit")
         .next("add the artifact to the coordinator again"))
     }
 
-    async fn receive(&self, artifact: &ArtifactRef, slot: &Slot) -> Result<(), Problem> {
+    async fn receive(&self, artifact: &ArtifactRef, entry: &CacheEntry) -> Result<(), Problem> {
         let mut stalled = 0;
         let mut connection = None;
         loop {
-            let before = slot.part_size(artifact.size)?;
+            let before = entry.part_size(artifact.size)?;
             if artifact.size > 0 && before == artifact.size {
                 return Ok(());
             }
-            let broken = match self.stream(artifact, slot, before, &mut connection).await {
+            let broken = match self.stream(artifact, entry, before, &mut connection).await {
                 Ok(()) => return Ok(()),
-                Err(Break::Final(problem)) => return Err(problem),
-                Err(Break::Passing(problem)) => problem,
-                Err(Break::Crowded) => {
+                Err(StreamError::Permanent(problem)) => return Err(problem),
+                Err(StreamError::Transient(problem)) => problem,
+                Err(StreamError::Busy) => {
                     connection = None;
-                    tracing::info!(artifact = artifact.name, "too many download now, waiting");
-                    tokio::time::sleep(CROWDED.mul_f64(rand::random())).await;
+                    tracing::info!(
+                        artifact = artifact.name,
+                        "the coordinator has too many downloads; waiting"
+                    );
+                    tokio::time::sleep(BUSY_RETRY_WINDOW.mul_f64(rand::random())).await;
                     continue;
                 }
             };
             connection = None;
-            let brought = slot.part_size(artifact.size)? > before;
-            stalled = if brought { 0 } else { stalled + 1 };
+            let progressed = entry.part_size(artifact.size)? > before;
+            stalled = if progressed { 0 } else { stalled + 1 };
             if stalled >= MAX_STALLED {
                 return Err(broken);
             }
-            tracing::info!(artifact = artifact.name, problem = %broken, "fetch goes on after a break");
+            tracing::info!(artifact = artifact.name, problem = %broken, "resuming an interrupted download");
             tokio::time::sleep(PAUSE * stalled).await;
         }
     }
@@ -119,10 +125,10 @@ impl FromCoordinator {
     async fn stream(
         &self,
         artifact: &ArtifactRef,
-        slot: &Slot,
+        entry: &CacheEntry,
         offset: u64,
         connection: &mut Option<(String, Channel)>,
-    ) -> Result<(), Break> {
+    ) -> Result<(), StreamError> {
         if connection.is_none() {
             *connection = Some(self.connect().await?);
         }
@@ -134,42 +140,45 @@ impl FromCoordinator {
             offset,
         };
         let mut client = AgentClient::new(channel);
-        let mut chunks = in_time(&endpoint, client.fetch_artifact(request))
+        let mut chunks = with_timeout(&endpoint, client.fetch_artifact(request))
             .await?
             .into_inner();
-        let mut file = slot.append().await.map_err(Break::Final)?;
+        let mut file = entry.append().await.map_err(StreamError::Permanent)?;
         let limit = if artifact.size > 0 {
             artifact.size
         } else {
             MAX_SIZE
         };
         let mut size = offset;
-        while let Some(chunk) = in_time(&endpoint, chunks.message()).await? {
+        while let Some(chunk) = with_timeout(&endpoint, chunks.message()).await? {
             size += chunk.data.len() as u64;
             if size > limit {
-                return Err(Break::Final(too_long(artifact, limit)));
+                return Err(StreamError::Permanent(too_long(artifact, limit)));
             }
-            slot.written(file.write_all(&chunk.data).await)
-                .map_err(Break::Final)?;
-            slot.written(file.flush().await).map_err(Break::Final)?;
+            entry
+                .map_io_error(file.write_all(&chunk.data).await)
+                .map_err(StreamError::Permanent)?;
+            entry
+                .map_io_error(file.flush().await)
+                .map_err(StreamError::Permanent)?;
         }
         if artifact.size > 0 && size < artifact.size {
-            return Err(Break::Passing(too_short(artifact, size)));
+            return Err(StreamError::Transient(too_short(artifact, size)));
         }
         Ok(())
     }
 
-    /// The identity is read anew, so that a renewed certificate is used.
-    async fn connect(&self) -> Result<(String, Channel), Break> {
-        let identity = AgentIdentity::load(&self.paths).map_err(Break::Final)?;
+    /// Reloads the identity, so that a renewed certificate is used.
+    async fn connect(&self) -> Result<(String, Channel), StreamError> {
+        let identity = AgentIdentity::load(&self.paths).map_err(StreamError::Permanent)?;
         let identity = identity.ok_or_else(|| {
-            Break::Final(Problem::new("not-enrolled", "this node is not enrolled"))
+            StreamError::Permanent(Problem::new("not-enrolled", "this node is not enrolled"))
         })?;
         dial::beside(&identity)
             .await
             .map_err(|failure| match failure.retry_within {
-                Some(_) => Break::Crowded,
-                None => Break::Passing(failure.problem),
+                Some(_) => StreamError::Busy,
+                None => StreamError::Transient(failure.problem),
             })
     }
 }
@@ -183,27 +192,31 @@ impl Artifacts for FromCoordinator {
     }
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     endpoint: &str,
     call: impl Future<Output = Result<T, tonic::Status>>,
-) -> Result<T, Break> {
+) -> Result<T, StreamError> {
     match tokio::time::timeout(CHUNK_TIMEOUT, call).await {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(status))
             if status.code() == tonic::Code::ResourceExhausted && status.source().is_none() =>
         {
-            Err(Break::Crowded)
+            Err(StreamError::Busy)
         }
         Ok(Err(status)) => {
             let problem = Failure::of_status(endpoint, &status).problem;
-            Err(if Failure::is_passing(&status) {
-                Break::Passing(problem)
+            Err(if Failure::is_transient(&status) {
+                StreamError::Transient(problem)
             } else {
-                Break::Final(problem)
+                StreamError::Permanent(problem)
             })
         }
-        Err(_) => Err(Break::Passing(
-            Problem::new("coordinator-silent", "the coordinator stopped sending").at(endpoint),
+        Err(_) => Err(StreamError::Transient(
+            Problem::new(
+                "coordinator-silent",
+                "the artifact download from the coordinator stalled",
+            )
+            .at(endpoint),
         )),
     }
 }
@@ -212,7 +225,7 @@ fn too_short(artifact: &ArtifactRef, size: u64) -> Problem {
     Problem::new(
         "artifact-short",
         format!(
-            "{} ended after {size} of {} bytes",
+            "the download of {} ended after {size} of {} bytes",
             artifact.name, artifact.size
         ),
     )

@@ -1,15 +1,15 @@
-//! When to dial again: at once, then full-jitter exponential, so that thousands of agents do not come back in step.
+//! Reconnect delays. The first retry is immediate; later ones use exponential backoff with full jitter, to spread the agents out.
 
 use std::time::Duration;
 
-/// The first wait is a random part of this.
+/// The upper bound of the first delay.
 const BASE: Duration = Duration::from_millis(500);
-/// No wait is longer: a coordinator that is back is found within ten seconds. It turns away for a moment those that are too many at once.
+/// An agent finds a restarted coordinator within ten seconds. The coordinator briefly rejects agents if too many arrive at once.
 const CEILING: Duration = Duration::from_secs(10);
-/// A session that lasted this long was a good one; shorter ones are flapping.
+/// A session that lasts this long resets the backoff. Shorter sessions count as flapping.
 const HEALTHY: Duration = Duration::from_secs(60);
-/// A server's wish is followed up to this.
-const MAX_ASKED: Duration = Duration::from_secs(300);
+/// The longest delay that the server can request.
+const MAX_REQUESTED: Duration = Duration::from_secs(300);
 
 #[derive(Default, Debug)]
 pub struct Backoff {
@@ -19,27 +19,27 @@ pub struct Backoff {
 /// How the last attempt ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ended {
-    /// How long the session held, if there was one.
+    /// How long the session lasted, if one was established.
     pub lasted: Option<Duration>,
     /// The server's retry-after.
-    pub asked: Option<Duration>,
-    /// Told to all who were there: each comes back at a moment of its own within this.
-    pub within: Option<Duration>,
-    /// The coordinator said goodbye: dialling at once would only be sent away again.
-    pub sent_away: bool,
+    pub retry_after: Option<Duration>,
+    /// A window that the coordinator gave to all agents. Each reconnects at a random moment within it.
+    pub retry_within: Option<Duration>,
+    /// The coordinator sent a goodbye, so an immediate reconnect would be rejected again.
+    pub goodbye: bool,
 }
 
 impl Backoff {
-    /// `random`: 0..1.
+    /// Returns the delay before the next attempt. `random` is between 0 and 1.
     pub fn next(&mut self, ended: Ended, random: f64) -> Duration {
         if ended.lasted.is_some_and(|lasted| lasted >= HEALTHY) {
             self.attempt = 0;
         }
-        // Or who was turned away twice would come after all who were not, when the coordinator has long been idle.
-        if ended.within.is_some() && !ended.sent_away {
+        // Otherwise an agent that was rejected twice would reconnect long after the others, while the coordinator is idle.
+        if ended.retry_within.is_some() && !ended.goodbye {
             self.attempt = 0;
         }
-        if ended.sent_away {
+        if ended.goodbye {
             self.attempt = self.attempt.max(1);
         }
         let random = random.clamp(0.0, 1.0);
@@ -51,9 +51,9 @@ impl Backoff {
                 .mul_f64(random),
         };
         self.attempt = self.attempt.saturating_add(1);
-        // Spread as well: all agents were asked for the same wait.
-        let asked = ended.asked.unwrap_or_default().min(MAX_ASKED);
-        let within = ended.within.unwrap_or_default().min(MAX_ASKED);
+        // Add jitter here too, because all agents were given the same delay.
+        let asked = ended.retry_after.unwrap_or_default().min(MAX_REQUESTED);
+        let within = ended.retry_within.unwrap_or_default().min(MAX_REQUESTED);
         let wait = wait.max(within.mul_f64(random));
         wait.max(asked.mul_f64(1.0 + random / 2.0))
     }
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn at_once_then_doubling_up_to_the_ceiling() {
+    fn first_retry_is_immediate_then_delays_double_up_to_the_ceiling() {
         let upper = waits(&mut Backoff::default(), 9, 1.0);
         let expected = [0, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000];
         assert_eq!(upper, expected.map(MS));
@@ -98,43 +98,43 @@ mod tests {
     }
 
     #[test]
-    fn who_is_sent_away_waits() {
+    fn a_goodbye_prevents_an_immediate_retry() {
         let mut backoff = Backoff::default();
         let ended = Ended {
             lasted: Some(Duration::from_secs(3600)),
-            sent_away: true,
+            goodbye: true,
             ..Ended::default()
         };
         assert_eq!(backoff.next(ended, 1.0), MS(500));
     }
 
     #[test]
-    fn told_to_come_back_within_a_time_all_of_it_is_used() {
+    fn retries_spread_over_the_whole_requested_window() {
         let within = |seconds| Ended {
-            within: Some(Duration::from_secs(seconds)),
+            retry_within: Some(Duration::from_secs(seconds)),
             ..Ended::default()
         };
         for (random, wait) in [(0.0, 0), (0.25, 2_000), (1.0, 8_000)] {
             assert_eq!(Backoff::default().next(within(8), random), MS(wait));
         }
-        assert_eq!(Backoff::default().next(within(1 << 40), 1.0), MAX_ASKED);
-        let mut tired = Backoff::default();
-        waits(&mut tired, 7, 1.0);
+        assert_eq!(Backoff::default().next(within(1 << 40), 1.0), MAX_REQUESTED);
+        let mut backed_off = Backoff::default();
+        waits(&mut backed_off, 7, 1.0);
         assert_eq!(
-            tired.next(within(8), 1.0),
+            backed_off.next(within(8), 1.0),
             MS(8_000),
             "no later than others"
         );
     }
 
     #[test]
-    fn a_servers_wish_is_a_lower_bound() {
+    fn retry_after_is_a_lower_bound() {
         let asked = |seconds| Ended {
-            asked: Some(Duration::from_secs(seconds)),
+            retry_after: Some(Duration::from_secs(seconds)),
             ..Ended::default()
         };
         assert_eq!(Backoff::default().next(asked(10), 0.0), MS(10_000));
         assert_eq!(Backoff::default().next(asked(10), 1.0), MS(15_000));
-        assert_eq!(Backoff::default().next(asked(1 << 40), 0.0), MAX_ASKED);
+        assert_eq!(Backoff::default().next(asked(1 << 40), 0.0), MAX_REQUESTED);
     }
 }

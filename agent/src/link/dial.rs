@@ -18,10 +18,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 
-/// TCP, TLS and HTTP/2 together: a loaded coordinator answers in well under a second.
+/// Covers the TCP, TLS and HTTP/2 handshakes. Even a loaded coordinator completes them in well under a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// This machine's end of the latest connection to a coordinator.
+/// The local address of the latest connection to a coordinator.
 static LOCAL_ADDRESS: Mutex<Option<IpAddr>> = Mutex::new(None);
 
 /// The address from which a coordinator was last reached.
@@ -29,15 +29,15 @@ pub fn local_address() -> Option<IpAddr> {
     *LOCAL_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Dials with the certificate of the moment, so that a renewed one is used from the next dial on.
+/// Dials with the current certificate, so a renewed one is used from the next connection on.
 #[derive(Clone)]
 pub struct Dialer {
     material: Arc<Hot<TlsMaterial>>,
-    last: Arc<Mutex<Option<Made>>>,
+    last: Arc<Mutex<Option<CachedConfig>>>,
 }
 
-/// A configuration, and of what: reading keys and certificates is a fifth of a handshake.
-type Made = (Arc<TlsMaterial>, ClientConfig);
+/// A TLS configuration with the material that it was built from. Parsing keys and certificates costs a fifth of a handshake.
+type CachedConfig = (Arc<TlsMaterial>, ClientConfig);
 
 impl Dialer {
     pub fn new(material: Arc<Hot<TlsMaterial>>) -> Self {
@@ -60,20 +60,20 @@ impl Dialer {
         let config = self.config().map_err(|error| {
             Problem::new("identity-broken", "the agent's certificate cannot be used")
                 .because(error.to_string())
-                .next("enrol again: quorate-agent enroll --force TOKEN")
+                .next("enroll again: quorate-agent enroll --force TOKEN")
         })?;
         connect(endpoint, config).await
     }
 }
 
-/// `endpoint` is host:port; its host is the name that the server's certificate has to carry.
+/// `endpoint` is host:port. The server's certificate must be valid for that host.
 pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Failure> {
     let address = parse_endpoint(endpoint)?;
     let name = ServerName::try_from(address.host.clone())
         .map_err(|error| Problem::new("endpoint-malformed", error.to_string()).at(endpoint))?;
     let port = u16::try_from(address.port).unwrap_or_default();
     let target = Arc::new((address.host, port, name));
-    let is_judged = config.client_auth_cert_resolver.has_certs();
+    let has_client_cert = config.client_auth_cert_resolver.has_certs();
     let tls = TlsConnector::from(Arc::new(config));
     let connector = tower::service_fn(move |_: http::Uri| {
         let (target, tls) = (target.clone(), tls.clone());
@@ -84,8 +84,8 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
             let local = tcp.local_addr()?.ip().to_canonical();
             *LOCAL_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner) = Some(local);
             let mut stream = tls.connect(name.clone(), tcp).await?;
-            // In TLS 1.3 the server's first words tell whether it takes our certificate, and HTTP/2 would keep no more of a no than its text.
-            if is_judged {
+            // In TLS 1.3 a rejected client certificate shows only on the first read. Read here, because HTTP/2 keeps only the error text.
+            if has_client_cert {
                 stream.fill_buf().await?;
             }
             Ok::<_, io::Error>(TokioIo::new(stream))
@@ -102,16 +102,19 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
         Ok(Err(error)) => Err(Failure::of_transport(endpoint, &error)),
         Err(_) => Err(Problem::new(
             "coordinator-unreachable",
-            format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
+            format!(
+                "cannot connect to the coordinator within {} s",
+                CONNECT_TIMEOUT.as_secs()
+            ),
         )
         .at(endpoint)
         .because("a firewall drops the packets, or the machine is down")
-        .next("check the address and that its port is open from this node")
+        .next("check the address, and that this node can reach the port")
         .into()),
     }
 }
 
-/// A channel beside the session, for bulk and renewals: with the identity on disk, to the first endpoint that answers.
+/// Opens a channel outside the session, for bulk transfers and renewals, to the first endpoint that responds.
 pub async fn beside(identity: &AgentIdentity) -> Result<(String, Channel), Failure> {
     let dialer = Dialer::new(Arc::new(Hot::new(identity.material.clone())));
     let mut last = None;
@@ -121,7 +124,13 @@ pub async fn beside(identity: &AgentIdentity) -> Result<(String, Channel), Failu
             Err(failure) => last = Some(failure),
         }
     }
-    Err(last.unwrap_or_else(|| Problem::new("identity-broken", "no endpoint is known").into()))
+    Err(last.unwrap_or_else(|| {
+        Problem::new(
+            "identity-broken",
+            "the agent's identity has no coordinator address",
+        )
+        .into()
+    }))
 }
 
 #[cfg(test)]
@@ -130,7 +139,7 @@ mod tests {
     use crate::testing::fake_coordinator::{Answers, Coordinator, agent_identity, authority};
 
     #[tokio::test]
-    async fn each_dial_shows_the_certificate_of_its_moment() {
+    async fn each_dial_presents_the_current_certificate() {
         let ours = Arc::new(authority());
         let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
         let endpoint = &coordinator.endpoint;
@@ -145,12 +154,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_that_is_refused_is_told_with_the_way_back() {
+    async fn a_rejected_certificate_suggests_enrolling_again() {
         let ours = Arc::new(authority());
         let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
-        let mut stranger = agent_identity(&authority(), "n1", &[&coordinator.endpoint]);
-        stranger.material.ca_bundle_pem = ours.cert_pem().to_owned();
-        let problem = beside(&stranger).await.expect_err("refused").problem;
+        let mut untrusted = agent_identity(&authority(), "n1", &[&coordinator.endpoint]);
+        untrusted.material.ca_bundle_pem = ours.cert_pem().to_owned();
+        let problem = beside(&untrusted).await.expect_err("refused").problem;
         assert_eq!(problem.code, "certificate-refused");
         assert!(problem.next.contains("enroll --force"), "{problem}");
     }

@@ -1,7 +1,7 @@
 //! Exchanges a join token for an identity. The key never leaves this node, and the server is verified before the token is sent.
 
 use super::dial;
-use super::failure::{Failure, told};
+use super::failure::{Failure, details};
 use crate::host::{files, service};
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, Granted, merge_endpoints, not_enrolled};
@@ -15,21 +15,21 @@ use std::time::Duration;
 use tonic::{Code, Status};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// Tries of one enrolment: a lost answer is asked for again with the same key.
+/// Attempts per enrollment. If a response is lost, the request is repeated with the same key.
 const ATTEMPTS: u32 = 3;
-/// Between them.
+/// The delay between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
-/// One answer: signing takes milliseconds, a busy coordinator some seconds.
+/// The time limit for one response. Signing takes milliseconds, but a busy coordinator may need seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SERVICE: &str = "quorate-agent.service";
 
 pub struct Options {
     pub name: Option<String>,
-    /// Replace an identity that is there, with all that belonged to it.
+    /// Replace an existing identity, and delete its journal and fence.
     pub force: bool,
 }
 
-/// The key of an enrolment under way: the same token is good for the same key when the answer was lost.
+/// The key of an enrollment in progress. If the response was lost, the token can be used again with the same key.
 #[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 struct Pending {
     token_id: String,
@@ -43,9 +43,9 @@ pub async fn enroll(
     options: Options,
 ) -> Result<AgentIdentity, Problem> {
     if !options.force && paths.identity().exists() {
-        return Err(Problem::new("already-enrolled", "this node is enrolled already")
+        return Err(Problem::new("already-enrolled", "this node is already enrolled")
             .at(paths.identity().display().to_string())
-            .next("see it with: quorate-agent status; replace it with: quorate-agent enroll --force TOKEN"));
+            .next("show the identity with: quorate-agent status; replace it with: quorate-agent enroll --force TOKEN"));
     }
     let name = node_name(paths, token, options.name)?;
     let request = pending_key(paths, token)?;
@@ -54,16 +54,16 @@ pub async fn enroll(
     let identity = identity_of(token, request, answer)?;
     if options.force {
         stop_daemon().await?;
-        forget_earlier(paths)?;
+        clear_journal_and_fence(paths)?;
     }
     identity.save(paths)?;
     files::remove(&pending_file(paths))?;
     Ok(identity)
 }
 
-/// Other addresses of the same coordinator: who is there still has to show a certificate of its authority. Returns all that are
-/// known now, in the order in which they are dialled.
-pub async fn lead_to(paths: &Paths, addresses: &[String]) -> Result<Vec<String>, Problem> {
+/// Adds addresses of the same coordinator. The server there must still present a certificate from the trusted CA. Returns all known
+/// addresses in the order in which they are dialed.
+pub async fn add_endpoints(paths: &Paths, addresses: &[String]) -> Result<Vec<String>, Problem> {
     let mut identity = AgentIdentity::load(paths)?.ok_or_else(not_enrolled)?;
     for address in addresses {
         parse_endpoint(address)?;
@@ -75,7 +75,7 @@ pub async fn lead_to(paths: &Paths, addresses: &[String]) -> Result<Vec<String>,
     Ok(identity.endpoints)
 }
 
-/// Has the daemon take up the new identity, where systemd runs.
+/// Restarts the daemon so that it loads the new identity. Returns false on a machine without systemd.
 pub async fn restart_daemon() -> Result<bool, Problem> {
     if !sd_notify::booted().unwrap_or(false) {
         return Ok(false);
@@ -83,7 +83,7 @@ pub async fn restart_daemon() -> Result<bool, Problem> {
     service::restart(SERVICE).await.map(|()| true)
 }
 
-/// So that nothing writes what is about to be forgotten.
+/// Stops the daemon so that it cannot write state that is about to be replaced.
 async fn stop_daemon() -> Result<(), Problem> {
     if sd_notify::booted().unwrap_or(false) {
         service::stop(SERVICE).await?;
@@ -91,7 +91,7 @@ async fn stop_daemon() -> Result<(), Problem> {
     Ok(())
 }
 
-/// Of a key, and of what the coordinator has answered to its request.
+/// Builds the identity from the key and the coordinator's response.
 pub fn identity_of(
     token: &JoinToken,
     request: KeyRequest,
@@ -110,7 +110,7 @@ pub fn identity_of(
     )
 }
 
-/// All that crosses the network.
+/// Sends the enrollment request, with retries. This is the only part of enrollment that uses the network.
 pub async fn ask(
     token: &JoinToken,
     name: &str,
@@ -129,9 +129,9 @@ pub async fn ask(
             node_name: name.to_owned(),
             machine_id: machine_id.to_owned(),
         };
-        // Whichever address answers: it is the same coordinator behind all of them.
+        // All addresses lead to the same coordinator, so use the first that responds.
         for address in token.addresses() {
-            match ask_once(&token.pin, &address.enroll, request.clone()).await {
+            match request_once(&token.pin, &address.enroll, request.clone()).await {
                 Ok(answer) => return Ok(answer),
                 Err((problem, false)) => return Err(problem),
                 Err((problem, true)) => last = Some(problem),
@@ -141,8 +141,8 @@ pub async fn ask(
     Err(last.unwrap_or_else(|| Problem::new("enroll", "no attempt was made")))
 }
 
-/// The flag says whether another try makes sense.
-async fn ask_once(
+/// The flag in the error says whether a retry may succeed.
+async fn request_once(
     pin: &str,
     endpoint: &str,
     request: EnrollRequest,
@@ -151,10 +151,10 @@ async fn ask_once(
         let problem = Problem::new("token-malformed", "the token's pin cannot be used");
         (problem.because(error.to_string()), false)
     })?;
-    // The handshake is complete, and with it the check of the pin, before anything is sent.
+    // The handshake, which checks the pin, completes before the token is sent.
     let channel = dial::connect(endpoint, config).await.map_err(|failure| {
-        let passing = failure.problem.code == "coordinator-unreachable";
-        (failure.problem, passing)
+        let transient = failure.problem.code == "coordinator-unreachable";
+        (failure.problem, transient)
     })?;
     let mut client = EnrollmentClient::new(channel)
         .max_encoding_message_size(MAX_ENROLL_BYTES)
@@ -162,11 +162,14 @@ async fn ask_once(
     match tokio::time::timeout(TIMEOUT, client.enroll(request)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => {
-            let passing = Failure::is_passing(&status);
-            Err((refused(endpoint, &status), passing))
+            let transient = Failure::is_transient(&status);
+            Err((refused(endpoint, &status), transient))
         }
         Err(_) => {
-            let problem = Problem::new("coordinator-silent", "the coordinator did not answer");
+            let problem = Problem::new(
+                "coordinator-silent",
+                "the coordinator did not respond to the enrollment request",
+            );
             Err((problem.at(endpoint), true))
         }
     }
@@ -177,16 +180,16 @@ fn refused(endpoint: &str, status: &Status) -> Problem {
         status.code(),
         Code::Unauthenticated | Code::PermissionDenied | Code::NotFound | Code::FailedPrecondition
     ) {
-        let told = told(status);
-        let cause = match told.cause.as_str() {
+        let details = details(status);
+        let cause = match details.cause.as_str() {
             "" => status.message().to_owned(),
             cause => format!("{}: {cause}", status.message()),
         };
-        let next = match told.next.as_str() {
-            "" => "make a new one on the coordinator: quorate token create",
+        let next = match details.next.as_str() {
+            "" => "create a new token on the coordinator: quorate token create",
             next => next,
         };
-        return Problem::new("token-refused", "the coordinator refuses the token")
+        return Problem::new("token-refused", "the coordinator rejected the token")
             .at(endpoint)
             .because(cause)
             .next(next);
@@ -201,11 +204,9 @@ fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<
     {
         return Err(Problem::new(
             "token-of-another-node",
-            format!("the token is for the node {fixed}, not {asked}"),
+            format!("the token is for node {fixed}, not {asked}"),
         )
-        .next(
-            "leave out --name, or make a token for this node: quorate token create --node NAME",
-        ));
+        .next("omit --name, or create a token for this node: quorate token create --node NAME"));
     }
     let name = fixed
         .or(asked)
@@ -214,9 +215,9 @@ fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<
         return Ok(name);
     }
     Err(
-        Problem::new("node-name", format!("{name:?} is no name for a node"))
-            .because("a name consists of lower-case letters, digits, hyphens and dots")
-            .next("give one with --name"),
+        Problem::new("node-name", format!("{name:?} is not a valid node name"))
+            .because("a node name may contain only lowercase letters, digits, hyphens and dots")
+            .next("specify a valid name with --name"),
     )
 }
 
@@ -231,7 +232,7 @@ fn pending_key(paths: &Paths, token: &JoinToken) -> Result<KeyRequest, Problem> 
             csr_pem: pending.csr_pem.clone(),
         });
     }
-    let fail = |cause: String| Problem::new("key", "cannot make a key").because(cause);
+    let fail = |cause: String| Problem::new("key", "cannot generate a private key").because(cause);
     let request = KeyRequest::generate().map_err(|error| fail(error.to_string()))?;
     let pending = Pending {
         token_id: token.id.clone(),
@@ -240,13 +241,13 @@ fn pending_key(paths: &Paths, token: &JoinToken) -> Result<KeyRequest, Problem> 
     };
     let bytes = serde_json::to_vec(&pending)
         .map(Zeroizing::new)
-        .map_err(|_| fail("it cannot be written".to_owned()))?;
+        .map_err(|_| fail("the key cannot be serialized".to_owned()))?;
     files::write_atomic(&file, &bytes, 0o600)?;
     Ok(request)
 }
 
-/// Orders and fence of an earlier coordinator mean nothing to the next one.
-fn forget_earlier(paths: &Paths) -> Result<(), Problem> {
+/// The journal and the fence of an earlier coordinator do not apply to the new one.
+fn clear_journal_and_fence(paths: &Paths) -> Result<(), Problem> {
     files::remove_tree(&paths.journal())?;
     files::remove(&paths.state().join("fence.json"))
 }

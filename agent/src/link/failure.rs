@@ -1,4 +1,4 @@
-//! Errors of the network by name: what the transport reports as "transport error" has its cause some levels down.
+//! Translates network errors into problems. tonic reports only "transport error", so the cause is taken from the source chain.
 
 use prost::Message;
 use quorate_pki::PkiError;
@@ -9,18 +9,18 @@ use std::io;
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// Set by a coordinator that is busy.
+/// The metadata key in which a busy coordinator says how long to wait.
 pub const RETRY_AFTER: &str = "retry-after-ms";
 const BUSY: &str = "coordinator-busy";
-/// A coordinator with too many handshakes before it says so by an alert, which carries no number: it shakes hands with some thousands
-/// of agents in this time.
-const TURNED_AWAY: Duration = Duration::from_secs(4);
+/// A coordinator with too many pending handshakes sends a TLS alert, which cannot carry a delay. It completes a few thousand handshakes in
+/// this time.
+const BUSY_RETRY_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
 pub struct Failure {
     pub problem: Problem,
     pub retry_after: Option<Duration>,
-    /// To be tried again at a random moment within this.
+    /// Retry at a random moment within this time.
     pub retry_within: Option<Duration>,
 }
 
@@ -41,12 +41,12 @@ impl Failure {
         Failure {
             problem: problem.at(endpoint),
             retry_after: None,
-            retry_within: busy.then_some(TURNED_AWAY),
+            retry_within: busy.then_some(BUSY_RETRY_WINDOW),
         }
     }
 
     pub fn of_status(endpoint: &str, status: &Status) -> Self {
-        let below = status.source().and_then(of_source);
+        let from_source = status.source().and_then(of_source);
         let retry_after = status
             .metadata()
             .get(RETRY_AFTER)
@@ -54,14 +54,14 @@ impl Failure {
             .and_then(|value| value.parse().ok())
             .map(Duration::from_millis);
         Failure {
-            problem: below.unwrap_or_else(|| of_code(status)).at(endpoint),
+            problem: from_source.unwrap_or_else(|| of_code(status)).at(endpoint),
             retry_after,
             retry_within: None,
         }
     }
 
     /// Whether the same call may succeed a moment later.
-    pub fn is_passing(status: &Status) -> bool {
+    pub fn is_transient(status: &Status) -> bool {
         matches!(
             status.code(),
             Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled
@@ -89,17 +89,17 @@ fn of_code(status: &Status) -> Problem {
         | Code::Internal
         | Code::DataLoss => "coordinator-error",
     };
-    let told = told(status);
-    let next = match told.next.as_str() {
-        "" => "look at the coordinator's log: journalctl -u quorate-coordinator",
+    let details = details(status);
+    let next = match details.next.as_str() {
+        "" => "check the coordinator's log: journalctl -u quorate-coordinator",
         next => next,
     };
-    let what = format!("the coordinator answered: {}", status.message());
-    Problem::new(code, what).because(told.cause).next(next)
+    let what = format!("the coordinator returned an error: {}", status.message());
+    Problem::new(code, what).because(details.cause).next(next)
 }
 
-/// What the coordinator itself says of it: it knows the cause and the next step. Empty where it did not answer.
-pub fn told(status: &Status) -> Problem {
+/// Decodes the cause and the next step that the coordinator attached to a status. Both are empty if it did not answer.
+pub fn details(status: &Status) -> Problem {
     Problem::decode(status.details()).unwrap_or_default()
 }
 
@@ -112,20 +112,20 @@ fn of_source(error: &(dyn Error + 'static)) -> Option<Problem> {
         let kind = io.kind();
         if kind == io::ErrorKind::ConnectionRefused {
             problem.because(
-                "nothing listens there: the coordinator is not running, or the port is another",
+                "nothing listens on this port: the coordinator is not running, or it uses another port",
             )
         } else if matches!(
             kind,
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
         ) {
-            problem.because("the connection was cut during or after the handshake")
+            problem.because("the connection was closed during or after the handshake")
         } else {
             problem
         }
     })
 }
 
-/// An io::Error hides what it wraps from `source`, so that it has to be asked for.
+/// Searches the source chain for a `T`. `io::Error::source` skips the wrapped error, so that one is checked separately.
 fn find<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
     let mut next = Some(error);
     while let Some(current) = next {
@@ -149,8 +149,8 @@ fn of_tls(error: &TlsError) -> Problem {
     let problem = |code, what: &str| Problem::new(code, what).because(error.to_string());
     if let TlsError::AlertReceived(alert) = error {
         if *alert == AlertDescription::InternalError {
-            return problem(BUSY, "the coordinator is busy with others").next(
-                "the agent comes back by itself; if this lasts: journalctl -u quorate-coordinator",
+            return problem(BUSY, "the coordinator is handling too many connections").next(
+                "the agent retries automatically; if this persists, run on the coordinator: journalctl -u quorate-coordinator",
             );
         }
         return if *alert == AlertDescription::CertificateExpired {
@@ -158,18 +158,18 @@ fn of_tls(error: &TlsError) -> Problem {
                 "certificate-expired",
                 "this agent's certificate has expired",
             )
-            .next("enrol again with a new token: quorate-agent enroll --force TOKEN")
+            .next("enroll again with a new token: quorate-agent enroll --force TOKEN")
         } else {
             problem(
                 "certificate-refused",
-                "the coordinator refuses this agent's certificate",
+                "the coordinator rejected this agent's certificate",
             )
-            .next("if the node was not revoked on purpose: quorate-agent enroll --force TOKEN")
+            .next("unless the node was revoked on purpose, enroll again: quorate-agent enroll --force TOKEN")
         };
     }
     let TlsError::InvalidCertificate(reason) = error else {
         return problem("tls-failed", "the TLS handshake failed")
-            .next("check that the address is the coordinator's and not another service's");
+            .next("check that the address and port belong to the coordinator");
     };
     if let CertificateError::Other(OtherError(inner)) = reason {
         let mismatch = matches!(
@@ -182,30 +182,30 @@ fn of_tls(error: &TlsError) -> Problem {
             } else {
                 "pin-unusable"
             },
-            "the server is not the coordinator that made the token",
+            "the server is not the coordinator that issued the token",
         )
         .because(inner.to_string())
-        .next("nothing was sent; make a new token on the coordinator and check its address");
+        .next("the token was not sent; check the coordinator's address and create a new token: quorate token create");
     }
     if is_wrong_name(reason) {
         return problem(
             "coordinator-wrong-name",
-            "the server's certificate is for another name",
+            "the server's certificate is not valid for this address",
         )
         .next("use a name or address that the coordinator was set up with");
     }
-    if is_about_time(reason) {
+    if is_outside_validity(reason) {
         return problem(
             "coordinator-certificate-dates",
-            "the server's certificate is not valid now",
+            "the server's certificate has expired or is not yet valid",
         )
         .next("check this machine's clock, then the coordinator's certificate");
     }
     problem(
         "coordinator-untrusted",
-        "the server's certificate is not from a known authority",
+        "the server's certificate is not signed by a trusted CA",
     )
-    .next("check that the address is the coordinator's; after a rebuilt coordinator enrol again")
+    .next("check the coordinator's address; if it was reinstalled, enroll again: quorate-agent enroll --force TOKEN")
 }
 
 fn is_wrong_name(reason: &CertificateError) -> bool {
@@ -215,7 +215,7 @@ fn is_wrong_name(reason: &CertificateError) -> bool {
     )
 }
 
-fn is_about_time(reason: &CertificateError) -> bool {
+fn is_outside_validity(reason: &CertificateError) -> bool {
     matches!(
         reason,
         CertificateError::Expired
@@ -227,7 +227,7 @@ fn is_about_time(reason: &CertificateError) -> bool {
 
 fn unreachable(what: &str) -> Problem {
     Problem::new("coordinator-unreachable", what)
-        .next("check the address and that its port is open from this node")
+        .next("check the address, and that this node can reach the port")
 }
 
 #[cfg(test)]
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_is_found_below() {
+    fn wrapped_tls_errors_map_to_problem_codes() {
         let pin = PkiError::PinMismatch {
             pin: "a".to_owned(),
             seen: "b".to_owned(),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_connection_is_named() {
+    fn a_refused_connection_has_a_cause() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         let problem = of_source(&refused).expect("found");
         assert_eq!(problem.code, "coordinator-unreachable");

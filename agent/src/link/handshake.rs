@@ -4,18 +4,18 @@ use super::failure::Failure;
 use super::{Handler, Link};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::agent_message::Message as Ours;
-use quorate_proto::v1::coordinator_message::Message as Theirs;
+use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{AgentMessage, CoordinatorMessage, Problem, Welcome};
 use tokio::sync::mpsc::{self, Sender};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-/// Messages handed to the transport ahead of the network: few, so that backpressure is felt early.
+/// Messages queued in the transport. The queue is short so that backpressure takes effect early.
 pub const SEND_QUEUE: usize = 4;
 
-pub(super) struct Greeted {
+pub(super) struct Established {
     pub sender: Sender<AgentMessage>,
     pub incoming: Streaming<CoordinatorMessage>,
     pub welcome: Welcome,
@@ -25,13 +25,13 @@ pub(super) async fn greet<H: Handler>(
     link: &Link<H>,
     endpoint: &str,
     channel: Channel,
-) -> Result<Greeted, Failure> {
+) -> Result<Established, Failure> {
     let failed = |status: tonic::Status| Failure::of_status(endpoint, &status);
     let (sender, receiver) = mpsc::channel(SEND_QUEUE);
-    let hello = wrap(Ours::Hello(link.handler.hello()));
+    let hello = wrap(FromAgent::Hello(link.handler.hello()));
     sender
         .try_send(hello)
-        .map_err(|_| Problem::new("link", "the stream closed before it began"))?;
+        .map_err(|_| Problem::new("link", "the session closed before the agent sent its hello"))?;
     let mut client = AgentClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -39,27 +39,27 @@ pub(super) async fn greet<H: Handler>(
     let mut incoming = call.await.map_err(failed)?.into_inner();
     match incoming.message().await.map_err(failed)? {
         Some(CoordinatorMessage {
-            message: Some(Theirs::Welcome(welcome)),
-        }) => Ok(Greeted {
+            message: Some(ToAgent::Welcome(welcome)),
+        }) => Ok(Established {
             sender,
             incoming,
             welcome,
         }),
         Some(CoordinatorMessage {
-            message: Some(Theirs::Goodbye(goodbye)),
+            message: Some(ToAgent::Goodbye(goodbye)),
         }) => Err(ended(endpoint).because(goodbye.reason).into()),
         Some(_) => Err(Problem::new(
             "version-mismatch",
-            "the coordinator's first message is no welcome",
+            "the coordinator's first message is not a welcome",
         )
         .at(endpoint)
-        .next("install the same version of both packages")
+        .next("install the same version of quorate on the coordinator and on this node")
         .into()),
         None => Err(ended(endpoint).into()),
     }
 }
 
-pub fn wrap(message: Ours) -> AgentMessage {
+pub fn wrap(message: FromAgent) -> AgentMessage {
     AgentMessage {
         message: Some(message),
     }

@@ -8,7 +8,7 @@ use quorate_proto::v1::{LogComponent, LogLine, LogPage, LogQuery, LogReply, Prob
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Queries that are read at the same time. The coordinator has no more readers than this for all nodes.
+/// Limits concurrent queries. The coordinator has the same limit for all nodes together.
 static READERS: Semaphore = Semaphore::const_new(quorate_proto::limits::LOG_READERS);
 
 enum Source {
@@ -103,7 +103,7 @@ fn source(paths: &Paths, query: &LogQuery) -> Result<Source, Problem> {
     })
 }
 
-/// A node can have logs from an earlier cluster of the other distribution, so its present files decide first.
+/// A node can have logs from an earlier cluster of the other distribution, so its current PKI files take precedence.
 fn etcd_is_a_pod(paths: &Paths, cursor: &str) -> bool {
     if !cursor.is_empty() {
         // Cursors of the journal start with a letter.

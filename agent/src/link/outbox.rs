@@ -1,6 +1,6 @@
-//! What waits to be sent. Filled by orders from any task, drained by the session.
+//! The queue of messages to the coordinator. Orders fill it from any task, and the session drains it.
 //!
-//! Nothing here has to survive: results are in the journal and are told again after each welcome.
+//! It need not be durable, because results are in the journal and are sent again after each welcome.
 
 use quorate_proto::limits::{LOG_READERS, PROGRESS_QUEUE};
 use quorate_proto::v1::agent_message::Message;
@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// Answers to orders that wait for a slow link; a dropped result is told again from the journal.
+/// The most responses that may wait for a slow link. A dropped result is sent again from the journal.
 const MAX_ANSWERS: usize = 256;
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl Outbox {
         self.answer(Message::Done(Box::new(done)));
     }
 
-    /// Replies are large, so few of them wait. The coordinator gives up on a query that gets no reply.
+    /// Replies are large, so only a few are queued. The coordinator gives up on a query that gets no reply.
     pub fn logs(&self, reply: LogReply) {
         let is_reply = |message: &&Message| matches!(message, Message::LogReply(_));
         let waiting = self.lock().messages.iter().filter(is_reply).count();
@@ -44,7 +44,7 @@ impl Outbox {
         }
     }
 
-    /// Kept while there is no session; the oldest lines give way, which their sequence numbers show.
+    /// Queues a line even without a session. A full queue drops its oldest line, which leaves a gap in the sequence numbers.
     pub fn progress(&self, line: OrderProgress) {
         let mut waiting = self.lock();
         if waiting.progress >= PROGRESS_QUEUE {
@@ -56,13 +56,13 @@ impl Outbox {
         self.wake.notify_one();
     }
 
-    /// Something has changed that the coordinator waits for: observe and report now.
+    /// Requests an immediate report, because the coordinator is waiting for something that has changed.
     pub fn report_now(&self) {
         self.lock().report = true;
         self.wake.notify_one();
     }
 
-    /// A session begins: answers of an earlier one are dropped, as the journal tells them again.
+    /// Starts a session. Responses from an earlier session are dropped, because the journal supplies them again.
     pub fn open(&self) {
         let mut waiting = self.lock();
         waiting.open = true;
@@ -75,12 +75,12 @@ impl Outbox {
         waiting.drop_answers();
     }
 
-    /// Returns at once if something waits already.
+    /// Returns immediately if something is already queued.
     pub async fn changed(&self) {
         self.wake.notified().await;
     }
 
-    /// Up to `room` messages in order, and whether a report is asked for.
+    /// Returns up to `room` messages in order, and whether a report was requested.
     pub fn take(&self, room: usize) -> (Vec<Message>, bool) {
         let mut waiting = self.lock();
         let count = room.min(waiting.messages.len());
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_lines_give_way() {
+    fn a_full_queue_drops_the_oldest_progress_lines() {
         let outbox = Outbox::default();
         outbox.open();
         outbox.accepted("x");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_did_not_fit_is_announced_again() {
+    async fn remaining_messages_wake_the_session_again() {
         let outbox = Outbox::default();
         outbox.open();
         outbox.accepted("x");

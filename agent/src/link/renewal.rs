@@ -13,17 +13,17 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Longest sleep: the clock may be set and the machine suspended meanwhile.
+/// Limits each sleep, because the clock may be changed or the machine suspended in the meantime.
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
-/// After a failed renewal; a third of the certificate's life is left to succeed in.
+/// The delay after a failed renewal. A third of the certificate's lifetime remains for retries.
 const RETRY: Duration = Duration::from_secs(60);
-/// One renewal from dialling to the answer.
+/// The time limit for one renewal, including the connection.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Renewal {
     pub paths: Paths,
     pub identity: AgentIdentity,
-    /// What the link dials with.
+    /// The key and certificate that the link connects with.
     pub material: Arc<Hot<TlsMaterial>>,
     pub redial: watch::Sender<()>,
     pub announced: watch::Receiver<Vec<String>>,
@@ -35,12 +35,12 @@ enum Step {
     Renew,
 }
 
-/// `since`: the last renewal.
+/// `since` is the time since the last renewal.
 fn step(identity: &AgentIdentity, jitter: f64, now: SystemTime, since: Option<Duration>) -> Step {
     let at = quorate_pki::renew_at(identity.not_before, identity.not_after, jitter);
     match at.duration_since(now) {
         Ok(left) if !left.is_zero() => Step::Wait(left.min(LONGEST_WAIT)),
-        // By a clock that is weeks ahead, each new one is due at once.
+        // If the clock is weeks ahead, every new certificate is due immediately. Do not renew in a tight loop.
         Ok(_) | Err(_) if since.is_some_and(|it| it < LONGEST_WAIT) => Step::Wait(RETRY),
         Ok(_) | Err(_) => Step::Renew,
     }
@@ -57,12 +57,12 @@ impl Renewal {
                 Step::Renew => match self.renew().await {
                     Ok(()) => {
                         jitter = rand::random();
-                        tracing::info!("the certificate was renewed");
+                        tracing::info!("renewed the agent's certificate");
                         renewed = Some(Instant::now());
                         Duration::ZERO
                     }
                     Err(problem) => {
-                        tracing::error!(%problem, "the certificate was not renewed");
+                        tracing::error!(%problem, "cannot renew the agent's certificate");
                         RETRY.mul_f64(1.0 + rand::random::<f64>())
                     }
                 },
@@ -70,12 +70,12 @@ impl Renewal {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(wait) => {}
-                Ok(()) = self.announced.changed() => self.remember(),
+                Ok(()) = self.announced.changed() => self.store_endpoints(),
             }
         }
     }
 
-    fn remember(&mut self) {
+    fn store_endpoints(&mut self) {
         let announced = self.announced.borrow_and_update().clone();
         let merged = merge_endpoints(&self.identity.endpoints, &announced);
         if merged == self.identity.endpoints {
@@ -83,20 +83,21 @@ impl Renewal {
         }
         self.identity.endpoints = merged;
         if let Err(problem) = self.identity.save(&self.paths) {
-            tracing::warn!(%problem, "announced endpoints are not remembered");
+            tracing::warn!(%problem, "cannot store the announced endpoints");
         }
     }
 
-    /// Not usable before it is on disk; the old one stays good until it ends.
+    /// The new certificate is used only after it is on disk. The old one stays valid until it expires.
     async fn renew(&mut self) -> Result<(), Problem> {
-        let request = KeyRequest::generate()
-            .map_err(|error| Problem::new("key", "cannot make a key").because(error.to_string()))?;
-        let granted = tokio::time::timeout(TIMEOUT, self.ask(&request.csr_pem))
+        let request = KeyRequest::generate().map_err(|error| {
+            Problem::new("key", "cannot generate a private key").because(error.to_string())
+        })?;
+        let granted = tokio::time::timeout(TIMEOUT, self.request_certificate(&request.csr_pem))
             .await
             .map_err(|_| {
                 Problem::new(
                     "coordinator-silent",
-                    "the coordinator did not answer a renewal",
+                    "the coordinator did not respond to the certificate renewal request",
                 )
             })??;
         let renewed = self.identity.renewed(request, granted)?;
@@ -107,7 +108,7 @@ impl Renewal {
         Ok(())
     }
 
-    async fn ask(&self, csr_pem: &str) -> Result<Granted, Problem> {
+    async fn request_certificate(&self, csr_pem: &str) -> Result<Granted, Problem> {
         let (endpoint, channel) = dial::beside(&self.identity)
             .await
             .map_err(|failure| failure.problem)?;

@@ -2,21 +2,21 @@
 
 use quorate_proto::v1::{CertificateInfo, NodeReport, Welcome};
 
-/// Of one session: the certificates that were told last. None: the coordinator is older, and needs them each time.
-pub(super) struct Unchanged(Option<Vec<CertificateInfo>>);
+/// The certificates last sent in this session. `None` means that an older coordinator needs them in every report.
+pub(super) struct SentCertificates(Option<Vec<CertificateInfo>>);
 
-impl Unchanged {
+impl SentCertificates {
     pub fn new(welcome: &Welcome) -> Self {
-        Unchanged(welcome.takes_same_certificates.then(Vec::new))
+        SentCertificates(welcome.takes_same_certificates.then(Vec::new))
     }
 
-    /// Of a report that is sure to be sent, unless the session ends.
-    pub fn leave_out(&mut self, report: &mut NodeReport) {
-        let Some(told) = &mut self.0 else { return };
-        report.same_certificates = *told == report.certificates;
+    /// Call this only for a report that will be sent unless the session ends.
+    pub fn omit_unchanged(&mut self, report: &mut NodeReport) {
+        let Some(sent) = &mut self.0 else { return };
+        report.same_certificates = *sent == report.certificates;
         match report.same_certificates {
             true => report.certificates.clear(),
-            false => told.clone_from(&report.certificates),
+            false => sent.clone_from(&report.certificates),
         }
     }
 }
@@ -26,23 +26,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_are_told_when_they_change_and_to_an_older_coordinator_always() {
+    fn unchanged_certificates_are_sent_only_to_an_older_coordinator() {
         for (takes_same_certificates, expected) in [(true, [1, 0, 1, 1]), (false, [1; 4])] {
-            let mut unchanged = Unchanged::new(&Welcome {
+            let mut certificates = SentCertificates::new(&Welcome {
                 takes_same_certificates,
                 ..Welcome::default()
             });
-            let told = ["a", "a", "b", "a"].map(|serial| {
+            let sent = ["a", "a", "b", "a"].map(|serial| {
                 let mut report = NodeReport::default();
                 report.certificates.push(CertificateInfo {
                     serial: serial.into(),
                     ..CertificateInfo::default()
                 });
-                unchanged.leave_out(&mut report);
+                certificates.omit_unchanged(&mut report);
                 assert_eq!(report.same_certificates, report.certificates.is_empty());
                 report.certificates.len()
             });
-            assert_eq!(told, expected);
+            assert_eq!(sent, expected);
         }
     }
 }

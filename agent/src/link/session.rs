@@ -1,14 +1,14 @@
-//! One session, from hello to its end.
+//! Runs one session with the coordinator, from the hello until either side ends it.
 
 use super::failure::Failure;
-use super::handshake::{Greeted, ended, greet, wrap};
-use super::report_delta::Unchanged;
+use super::handshake::{Established, ended, greet, wrap};
+use super::report_delta::SentCertificates;
 use super::{End, Handler, Link, LinkState, logs, supersede};
 use crate::host::boot_clock;
 use crate::host::clock::now_ms;
 use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS};
-use quorate_proto::v1::agent_message::Message as Ours;
-use quorate_proto::v1::coordinator_message::Message as Theirs;
+use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{
     AgentMessage, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, OrderDone, Pace,
     Problem, Welcome,
@@ -25,25 +25,25 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-/// From hello to welcome: a coordinator that greets ten thousand agents needs some seconds.
+/// The time limit for the welcome. A coordinator that accepts ten thousand agents needs several seconds.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time for a goodbye to leave.
+/// The time limit for sending a goodbye.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Messages taken out of the outbox ahead of the transport.
+/// The most messages that wait between the outbox and the transport.
 const READY_QUEUE: usize = 16;
-/// An observation that hangs is given up, or the node would be silent for ever.
+/// An observation that hangs is abandoned. Otherwise the node would never report again.
 const OBSERVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Results without acknowledgement are told again each so many heartbeats: the coordinator may have failed to store them.
+/// Unacknowledged results are resent after this many heartbeats, because the coordinator may have failed to store them.
 const RESEND_HEARTBEATS: u64 = 2;
-/// What a coordinator may ask for.
+/// The intervals that a coordinator may request.
 const HEARTBEAT_RANGE: (u32, u32) = (1, 300);
 const REPORT_RANGE_MS: (u32, u32) = (100, 300_000);
 const HEARTBEAT_RANGE_MS: (u32, u32) = (500, 300_000);
-/// Heartbeats whose answers are waited for: at one a second, longer than any session lives unanswered.
-const MAX_UNHEARD: usize = 64;
-/// Endpoints watched at once: the present one and the next are enough, and each costs a look-up.
+/// Unacknowledged heartbeats to track. Even at one per second, a session without responses ends before this limit.
+const MAX_PENDING_HEARTBEATS: usize = 64;
+/// The most endpoints to watch. The current and the next one are enough, and each costs a DNS lookup.
 const MAX_WATCHED: usize = 8;
-/// Nodes looked at for the coordinator at once: each costs three calls.
+/// The most nodes to probe for the coordinator at once. Each costs three calls.
 const MAX_SUSPECTS: usize = 16;
 
 /// What a session waits for.
@@ -51,7 +51,7 @@ enum Event {
     Stop,
     Redial,
     Received(Box<Result<Option<CoordinatorMessage>, tonic::Status>>),
-    /// The transport takes a message.
+    /// The transport can accept a message.
     Room(Result<OwnedPermit<AgentMessage>, SendError<()>>),
     Outbox,
     Heartbeat,
@@ -61,8 +61,8 @@ enum Event {
 
 type Observation = Pin<Box<dyn Future<Output = Option<NodeReport>> + Send>>;
 
-/// What ends a session from our side.
-pub(super) struct Ends<'a> {
+/// The signals that end a session from the agent's side.
+pub(super) struct Signals<'a> {
     pub stop: &'a CancellationToken,
     pub redial: watch::Receiver<()>,
 }
@@ -71,50 +71,54 @@ struct Session<'a, H: Handler> {
     link: &'a Link<H>,
     sender: Sender<AgentMessage>,
     incoming: Streaming<CoordinatorMessage>,
-    ready: VecDeque<Ours>,
+    ready: VecDeque<FromAgent>,
     heartbeat: Interval,
     report: Interval,
-    /// Between heartbeats, as the welcome said.
+    /// The heartbeat interval from the welcome.
     welcomed_ms: u32,
     pace: Pace,
     observing: Option<Observation>,
-    /// Another observation follows the one under way; true: one that is anew.
+    /// Set if another observation must follow the current one. The value says whether it must be fresh.
     observe_again: Option<bool>,
-    /// The observation under way was begun because something had changed here.
-    anew: bool,
+    /// The current observation was started because something changed on this node.
+    fresh: bool,
     heartbeats: u64,
-    /// When those were sent that have no answer yet.
-    unheard: VecDeque<(u64, u64)>,
+    /// The sequence number and send time of each unacknowledged heartbeat.
+    pending_heartbeats: VecDeque<(u64, u64)>,
     reports: u64,
-    unchanged: Unchanged,
+    certificates: SentCertificates,
 }
 
 pub(super) async fn run<H: Handler>(
     link: &Link<H>,
     endpoint: &str,
     channel: Channel,
-    mut ends: Ends<'_>,
+    mut signals: Signals<'_>,
     welcomed: &mut Option<(Instant, Welcome)>,
 ) -> End {
     let opened = tokio::select! {
-        () = ends.stop.cancelled() => return End::Stopped,
+        () = signals.stop.cancelled() => return End::Stopped,
         opened = timeout(WELCOME_TIMEOUT, greet(link, endpoint, channel)) => opened,
     };
-    let Greeted {
+    let Established {
         sender,
         incoming,
         welcome,
     } = match opened {
         Ok(Ok(opened)) => opened,
         Ok(Err(failure)) => return End::Failed(failure),
-        Err(_) => return End::Failed(silent(endpoint).into()),
+        Err(_) => return End::Failed(welcome_timeout(endpoint).into()),
     };
     let before = link.handler.hello().highest_epoch;
     if let Err(problem) = link.handler.welcome(&welcome) {
         return End::Failed(problem.at(endpoint).into());
     }
-    if supersede::is_of_a_newer_tenure(before, welcome.epoch) {
-        tokio::spawn(supersede::tell_others(link, endpoint, ends.stop.clone()));
+    if supersede::was_restored(before, welcome.epoch) {
+        tokio::spawn(supersede::notify_others(
+            link,
+            endpoint,
+            signals.stop.clone(),
+        ));
     }
     link.handler.changed(&LinkState::Connected {
         endpoint: endpoint.to_owned(),
@@ -123,20 +127,20 @@ pub(super) async fn run<H: Handler>(
     tracing::info!(
         endpoint,
         epoch = welcome.epoch,
-        "session with the coordinator"
+        "connected to the coordinator"
     );
     let heartbeat = bounded(
         welcome.heartbeat_seconds,
         HEARTBEAT_SECONDS,
         HEARTBEAT_RANGE,
     );
-    let unchanged = Unchanged::new(&welcome);
+    let certificates = SentCertificates::new(&welcome);
     *welcomed = Some((Instant::now(), welcome));
     let mut session = Session {
         link,
         sender,
         incoming,
-        ready: VecDeque::from([Ours::Features(Features {
+        ready: VecDeque::from([FromAgent::Features(Features {
             logs: link.logs.is_some(),
         })]),
         heartbeat: every(Duration::from_secs(u64::from(heartbeat))),
@@ -149,25 +153,25 @@ pub(super) async fn run<H: Handler>(
         },
         observing: None,
         observe_again: None,
-        anew: false,
+        fresh: false,
         heartbeats: 0,
-        unheard: VecDeque::new(),
+        pending_heartbeats: VecDeque::new(),
         reports: 0,
-        unchanged,
+        certificates,
     };
     link.outbox.open();
-    session.tell_unacknowledged();
-    let end = session.serve(endpoint, &mut ends).await;
+    session.resend_unacknowledged();
+    let end = session.serve(endpoint, &mut signals).await;
     link.outbox.close();
     end
 }
 
 impl<H: Handler> Session<'_, H> {
-    async fn serve(&mut self, endpoint: &str, ends: &mut Ends<'_>) -> End {
+    async fn serve(&mut self, endpoint: &str, signals: &mut Signals<'_>) -> End {
         loop {
-            let ended = match self.next(ends).await {
+            let ended = match self.next(signals).await {
                 Event::Stop => {
-                    self.say_goodbye("the agent stops").await;
+                    self.say_goodbye("the agent is stopping").await;
                     Some(End::Stopped)
                 }
                 Event::Redial => {
@@ -176,7 +180,7 @@ impl<H: Handler> Session<'_, H> {
                 }
                 Event::Received(received) => match *received {
                     Ok(Some(message)) => self.receive(message),
-                    // A cut connection can look like a clean end: only a goodbye is one.
+                    // A broken connection can look like a clean close. Only a goodbye counts as clean.
                     Ok(None) => Some(End::Failed(ended(endpoint).into())),
                     Err(status) => Some(End::Failed(Failure::of_status(endpoint, &status))),
                 },
@@ -210,12 +214,12 @@ impl<H: Handler> Session<'_, H> {
         }
     }
 
-    async fn next(&mut self, ends: &mut Ends<'_>) -> Event {
-        // With no room the network is behind, and more of ours would only pile up.
+    async fn next(&mut self, signals: &mut Signals<'_>) -> Event {
+        // A full queue means that the network is slow, so produce no more messages.
         let room = self.room() > 0;
         tokio::select! {
-            () = ends.stop.cancelled() => Event::Stop,
-            () = asked(&mut ends.redial) => Event::Redial,
+            () = signals.stop.cancelled() => Event::Stop,
+            () = redial_requested(&mut signals.redial) => Event::Redial,
             received = self.incoming.message() => Event::Received(Box::new(received)),
             permit = self.sender.clone().reserve_owned(), if !self.ready.is_empty() => Event::Room(permit),
             () = self.link.outbox.changed(), if room => Event::Outbox,
@@ -232,7 +236,7 @@ impl<H: Handler> Session<'_, H> {
     fn take_from_outbox(&mut self) {
         let (mut messages, report) = self.link.outbox.take(self.room());
         for message in &mut messages {
-            if let Ours::Done(done) = message {
+            if let FromAgent::Done(done) = message {
                 done.report = self.reports + 1;
             }
         }
@@ -245,22 +249,22 @@ impl<H: Handler> Session<'_, H> {
 
     fn observed(&mut self, report: Option<Box<NodeReport>>) {
         self.observing = None;
-        self.anew = false;
+        self.fresh = false;
         if let Some(mut report) = report {
-            self.unchanged.leave_out(&mut report);
-            self.ready.push_back(Ours::Report(report));
+            self.certificates.omit_unchanged(&mut report);
+            self.ready.push_back(FromAgent::Report(report));
         }
-        if let Some(anew) = self.observe_again.take() {
-            self.observe(anew);
+        if let Some(fresh) = self.observe_again.take() {
+            self.observe(fresh);
         }
     }
 
     fn receive(&mut self, message: CoordinatorMessage) -> Option<End> {
         match message.message {
-            Some(Theirs::Delivery(delivery)) => self.link.handler.deliver(*delivery),
-            Some(Theirs::Acknowledge(done)) => self.link.handler.acknowledge(&done.id),
-            Some(Theirs::Cancel(order)) => self.link.handler.cancel(&order.id),
-            Some(Theirs::Pace(pace)) => {
+            Some(ToAgent::Delivery(delivery)) => self.link.handler.deliver(*delivery),
+            Some(ToAgent::Acknowledge(done)) => self.link.handler.acknowledge(&done.id),
+            Some(ToAgent::Cancel(order)) => self.link.handler.cancel(&order.id),
+            Some(ToAgent::Pace(pace)) => {
                 let report_ms = bounded(pace.report_ms, REPORT_AT_REST_MS, REPORT_RANGE_MS);
                 let mut watch = pace.watch;
                 watch.truncate(MAX_WATCHED);
@@ -269,7 +273,7 @@ impl<H: Handler> Session<'_, H> {
                 suspects.truncate(MAX_SUSPECTS);
                 let heartbeat_ms = match pace.heartbeat_ms {
                     0 => self.welcomed_ms,
-                    asked => bounded(asked, asked, HEARTBEAT_RANGE_MS),
+                    requested => bounded(requested, requested, HEARTBEAT_RANGE_MS),
                 };
                 if heartbeat_ms != self.pace.heartbeat_ms {
                     self.heartbeat = every(Duration::from_millis(heartbeat_ms.into()));
@@ -285,48 +289,48 @@ impl<H: Handler> Session<'_, H> {
                     isolation: None,
                 };
             }
-            Some(Theirs::LogQuery(query)) => {
+            Some(ToAgent::LogQuery(query)) => {
                 if let Some(paths) = &self.link.logs {
                     logs::answer(paths.clone(), self.link.outbox.clone(), query);
                 }
             }
-            Some(Theirs::Heard(beat)) => self.heard(beat.sequence),
-            Some(Theirs::Goodbye(goodbye)) => return Some(End::Goodbye(goodbye)),
-            // A second welcome or a message of a newer version says nothing that this one could follow.
-            Some(Theirs::Welcome(_)) | None => {}
+            Some(ToAgent::Heard(beat)) => self.heard(beat.sequence),
+            Some(ToAgent::Goodbye(goodbye)) => return Some(End::Goodbye(goodbye)),
+            // Ignore a second welcome, and messages that only a newer version understands.
+            Some(ToAgent::Welcome(_)) | None => {}
         }
         None
     }
 
-    /// Those before it came earlier on the same stream.
+    /// Acknowledges this heartbeat and all earlier ones, which were sent on the same stream.
     fn heard(&mut self, sequence: u64) {
-        while let Some((sent, at_ms)) = self.unheard.front().copied() {
+        while let Some((sent, at_ms)) = self.pending_heartbeats.front().copied() {
             if sent > sequence {
                 return;
             }
-            self.unheard.pop_front();
+            self.pending_heartbeats.pop_front();
             self.link.handler.heard(at_ms);
         }
     }
 
     fn beat(&mut self) {
         self.heartbeats += 1;
-        if self.unheard.len() >= MAX_UNHEARD {
-            self.unheard.pop_front();
+        if self.pending_heartbeats.len() >= MAX_PENDING_HEARTBEATS {
+            self.pending_heartbeats.pop_front();
         }
-        // Before it is sent: the coordinator hears it later than that.
-        self.unheard
+        // Take the time before sending, so that it is never later than the time of receipt.
+        self.pending_heartbeats
             .push_back((self.heartbeats, boot_clock::now_ms()));
-        self.ready.push_back(Ours::Heartbeat(Heartbeat {
+        self.ready.push_back(FromAgent::Heartbeat(Heartbeat {
             sequence: self.heartbeats,
             unix_ms: now_ms(),
         }));
         if self.heartbeats.is_multiple_of(RESEND_HEARTBEATS) {
-            self.tell_unacknowledged();
+            self.resend_unacknowledged();
         }
     }
 
-    fn tell_unacknowledged(&self) {
+    fn resend_unacknowledged(&self) {
         for result in self.link.handler.unacknowledged() {
             self.link.outbox.done(OrderDone {
                 result: Some(result),
@@ -335,29 +339,29 @@ impl<H: Handler> Session<'_, H> {
         }
     }
 
-    /// One observation at a time. `anew`: what is being looked at is out of date already, and somebody waits for what comes next. Not
-    /// twice in a row: orders that end one upon the other must not keep the node silent.
-    fn observe(&mut self, anew: bool) {
-        if anew && !self.anew {
+    /// Runs one observation at a time. A `fresh` request replaces the current observation, which is out of date. It does not replace
+    /// another fresh one, so that a series of finishing orders cannot keep the node from reporting.
+    fn observe(&mut self, fresh: bool) {
+        if fresh && !self.fresh {
             self.observing = None;
         }
         if self.observing.is_some() {
-            self.observe_again = Some(anew || self.observe_again == Some(true));
+            self.observe_again = Some(fresh || self.observe_again == Some(true));
             return;
         }
-        self.anew = anew;
+        self.fresh = fresh;
         self.reports += 1;
         let (handler, sequence) = (self.link.handler.clone(), self.reports);
         let pace = self.pace.clone();
         self.observing = Some(Box::pin(async move {
-            timeout(OBSERVE_TIMEOUT, handler.report(sequence, pace, anew))
+            timeout(OBSERVE_TIMEOUT, handler.report(sequence, pace, fresh))
                 .await
                 .ok()
         }));
     }
 
     async fn say_goodbye(&mut self, reason: &str) {
-        let goodbye = wrap(Ours::Goodbye(Goodbye {
+        let goodbye = wrap(FromAgent::Goodbye(Goodbye {
             reason: reason.to_owned(),
             return_within_ms: 0,
         }));
@@ -366,13 +370,13 @@ impl<H: Handler> Session<'_, H> {
                 self.sender.send(wrap(message)).await.ok()?;
             }
             self.sender.send(goodbye).await.ok()?;
-            // Closing our half lets the coordinator end its half; then all has arrived.
+            // Close our half of the stream. When the coordinator closes its half, it has received everything.
             self.sender = mpsc::channel(1).0;
             while let Ok(Some(_)) = self.incoming.message().await {}
             Some(())
         };
         if timeout(GOODBYE_TIMEOUT, leave).await.is_err() {
-            tracing::debug!("the coordinator did not take the goodbye in time");
+            tracing::debug!("the coordinator did not close the session in time after the goodbye");
         }
     }
 }
@@ -384,8 +388,8 @@ async fn done(observing: &mut Option<Observation>) -> Option<NodeReport> {
     }
 }
 
-/// Nobody who could ask any more is nobody who asks.
-async fn asked(redial: &mut watch::Receiver<()>) {
+/// Waits for a reconnect request. Never returns if the sender was dropped.
+async fn redial_requested(redial: &mut watch::Receiver<()>) {
     if redial.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
@@ -397,21 +401,24 @@ fn every(period: Duration) -> Interval {
     interval
 }
 
-/// 0 means the usual value; everything else is kept in a range that harms neither side.
-fn bounded(asked: u32, usual: u32, (low, high): (u32, u32)) -> u32 {
-    if asked == 0 {
-        usual
+/// Returns the default for 0, and clamps any other value to a range that is safe for both sides.
+fn bounded(requested: u32, default: u32, (low, high): (u32, u32)) -> u32 {
+    if requested == 0 {
+        default
     } else {
-        asked.clamp(low, high)
+        requested.clamp(low, high)
     }
 }
 
-fn silent(endpoint: &str) -> Problem {
+fn welcome_timeout(endpoint: &str) -> Problem {
     Problem::new(
         "coordinator-unreachable",
-        format!("no welcome within {} s", WELCOME_TIMEOUT.as_secs()),
+        format!(
+            "the coordinator did not accept the session within {} s",
+            WELCOME_TIMEOUT.as_secs()
+        ),
     )
     .at(endpoint)
-    .because("the coordinator is overloaded or hangs")
+    .because("the coordinator is overloaded or unresponsive")
     .next("on the coordinator's machine: journalctl -u quorate-coordinator")
 }

@@ -7,22 +7,22 @@ use super::{Handler, Link};
 use quorate_proto::limits::EPOCH_TENURE_SHIFT;
 use quorate_proto::v1::Hello;
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::agent_message::Message as Ours;
+use quorate_proto::v1::agent_message::Message as FromAgent;
 use std::future::Future;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// From the hello to the answer.
-const ANSWER: Duration = Duration::from_secs(10);
+/// The time limit for the response to the hello.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A mere restart of the same coordinator concerns nobody else. Without an earlier epoch there is no earlier coordinator.
-pub(super) fn is_of_a_newer_tenure(before: u64, now: u64) -> bool {
+/// Whether the coordinator was restored between the two epochs. A plain restart does not count, and neither does a first session.
+pub(super) fn was_restored(before: u64, now: u64) -> bool {
     before != 0 && now >> EPOCH_TENURE_SHIFT > before >> EPOCH_TENURE_SHIFT
 }
 
-/// One try each: a coordinator that cannot be reached now has no agents to order anything either, and hears it from the
-/// first that comes.
-pub(super) fn tell_others<H: Handler>(
+/// Tries each address once. An old coordinator that is unreachable now has no agents to send orders to either, and learns of the new epoch
+/// from the first agent that connects.
+pub(super) fn notify_others<H: Handler>(
     link: &Link<H>,
     current: &str,
     stop: CancellationToken,
@@ -40,27 +40,33 @@ pub(super) fn tell_others<H: Handler>(
     };
     async move {
         for endpoint in others {
-            let told = stop.run_until_cancelled(tell(&dialer, &endpoint, hello.clone()));
-            match told.await {
-                Some(true) => tracing::info!(endpoint, "told of the newer coordinator"),
-                Some(false) => tracing::debug!(endpoint, "nobody there to be told"),
+            let notified = stop.run_until_cancelled(notify(&dialer, &endpoint, hello.clone()));
+            match notified.await {
+                Some(true) => tracing::info!(
+                    endpoint,
+                    "notified the old coordinator that it is superseded"
+                ),
+                Some(false) => tracing::debug!(endpoint, "no old coordinator responded"),
                 None => return,
             }
         }
     }
 }
 
-async fn tell(dialer: &Dialer, endpoint: &str, hello: Hello) -> bool {
+async fn notify(dialer: &Dialer, endpoint: &str, hello: Hello) -> bool {
     let Ok(channel) = dialer.channel(endpoint).await else {
         return false;
     };
-    let greeting = tokio_stream::once(wrap(Ours::Hello(hello)));
+    let greeting = tokio_stream::once(wrap(FromAgent::Hello(hello)));
     let answer = async {
         let mut client = AgentClient::new(channel);
         let mut incoming = client.session(greeting).await.ok()?.into_inner();
         incoming.message().await.ok().flatten()
     };
-    matches!(tokio::time::timeout(ANSWER, answer).await, Ok(Some(_)))
+    matches!(
+        tokio::time::timeout(RESPONSE_TIMEOUT, answer).await,
+        Ok(Some(_))
+    )
 }
 
 #[cfg(test)]
@@ -68,9 +74,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_restore_is_told() {
+    fn only_a_restore_triggers_a_notification() {
         let restored = |at: u64, start: u64| at << EPOCH_TENURE_SHIFT | start;
-        for (before, now, told) in [
+        for (before, now, notified) in [
             (0, restored(9, 1), false),
             (1, 2, false),
             (1, restored(9, 1), true),
@@ -78,7 +84,7 @@ mod tests {
             (restored(9, 5), restored(10, 1), true),
             (restored(10, 1), restored(9, 5), false),
         ] {
-            assert_eq!(is_of_a_newer_tenure(before, now), told, "{before} {now}");
+            assert_eq!(was_restored(before, now), notified, "{before} {now}");
         }
     }
 }

@@ -12,16 +12,16 @@ pub enum Decision {
     Start,
     AlreadyRunning,
     ReturnRecorded(Box<OrderResult>),
-    /// The result carries a secret that is not kept.
+    /// The result carries a secret that is not stored, so the order runs again.
     Recompute,
     Refuse(Problem),
 }
 
-/// A known order is answered whoever asks, as that has no effect; everything that acts has to pass the fence.
+/// Any coordinator gets the answer to a known order, because that has no effect. An order that would run must pass the fence.
 pub fn decide(entry: Option<&Entry>, order: &Order, fence: &Fence) -> Decision {
     let Some(action) = order.action.as_ref().filter(|_| is_order_id(&order.id)) else {
         return Decision::Refuse(malformed(
-            "the order carries no known action or no proper id",
+            "the order has an unknown action or an invalid ID",
         ));
     };
     let Some(entry) = entry else {
@@ -45,7 +45,7 @@ pub fn decide(entry: Option<&Entry>, order: &Order, fence: &Fence) -> Decision {
     }
 }
 
-/// The epoch may differ: a coordinator that was restarted delivers again under its new one.
+/// Ignores the epoch, because a restarted coordinator redelivers orders under its new epoch.
 fn is_same(known: &Order, delivered: &Order) -> bool {
     known.generation == delivered.generation
         && known.cluster == delivered.cluster
@@ -56,10 +56,10 @@ fn is_same(known: &Order, delivered: &Order) -> bool {
 fn reused(id: &str) -> Problem {
     Problem::new(
         "order-id-reused",
-        "an order with this id and another content is known",
+        "a different order with this ID is already in the journal",
     )
     .at(id)
-    .because("a coordinator restored from an old copy of its state")
+    .because("the coordinator was restored from an old copy of its state")
 }
 
 #[cfg(test)]
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn table() {
+    fn admission_depends_on_the_journal_and_the_fence() {
         let fence = Fence {
             epoch: 5,
             proof: Vec::new(),

@@ -1,4 +1,4 @@
-//! Runs one order to its result: in time, and with a panic turned into a failure.
+//! Runs one order, enforces its timeout, and turns a panic into a failed result.
 
 use super::cancel;
 use crate::context::{Artifacts, Context, Done, Progress};
@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// For an order that names no time: an installation over a slow link.
+/// Applies to an order without a timeout. It allows for an installation over a slow link.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// No order may hold the node longer.
+/// No order may occupy the node for longer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
-/// What carries out an order; a test puts its own here. The future stays on the thread that made it.
+/// The function that executes an order. Tests substitute their own. The future stays on the thread that created it.
 pub type Execute = Arc<dyn Fn(Context) -> Pin<Box<dyn Future<Output = Done>>> + Send + Sync>;
 
 pub struct Executor {
@@ -25,7 +25,7 @@ pub struct Executor {
     pub artifacts: Arc<dyn Artifacts>,
 }
 
-/// The orders of this build.
+/// Returns the production implementation of all orders.
 pub fn built_in() -> Execute {
     Arc::new(|context| Box::pin(async move { crate::orders::execute(&context).await }))
 }
@@ -56,11 +56,11 @@ impl Executor {
             artifacts: self.artifacts.clone(),
             deadline: began + timeout,
         };
-        // A thread of its own: a panic ends the order and not the agent, and an order that computes delays no heartbeat.
+        // On its own thread, a panic fails only the order, and a CPU-bound order does not delay heartbeats.
         let (execute, runtime) = (self.execute.clone(), Handle::current());
         let done = tokio::task::spawn_blocking(move || {
             let (paths, order) = (context.paths.clone(), Arc::clone(&context.order));
-            // An order that is late or cancelled is dropped here, which kills its tools.
+            // An order that times out or is cancelled is dropped here, which kills its child processes.
             runtime.block_on(async {
                 tokio::select! {
                     biased;
@@ -71,7 +71,7 @@ impl Executor {
         });
         let done = match done.await {
             Ok(Ok(done)) => done,
-            Ok(Err(_)) => Err(too_slow(timeout)),
+            Ok(Err(_)) => Err(timed_out(timeout)),
             Err(_) => Err(panicked()),
         };
         let (mut result, sealed) = match done {
@@ -113,19 +113,19 @@ fn cancelled() -> Problem {
 }
 
 fn panicked() -> Problem {
-    // The message of the panic is in the journal of systemd; here it could carry a value.
+    // The panic message could contain a secret, so it goes only to the systemd journal.
     Problem::new(
         "agent-bug",
-        "the order ended in a programming error of the agent",
+        "the order failed because of a bug in the agent",
     )
     .next("report it with the output of: quorate logs NODE")
 }
 
-fn too_slow(timeout: Duration) -> Problem {
+fn timed_out(timeout: Duration) -> Problem {
     Problem::new(
         "order-timeout",
         format!("the order did not finish within {} s", timeout.as_secs()),
     )
-    .because("see the last line of progress for what it waited for")
-    .next("none: the coordinator looks at the node and orders anew")
+    .because("the last progress line shows what it was waiting for")
+    .next("none: the coordinator checks the node and retries")
 }

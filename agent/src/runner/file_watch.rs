@@ -6,16 +6,16 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use tokio::net::unix::pipe::Receiver;
 
-/// Bytes of events taken at once.
+/// The size of the buffer for events, in bytes.
 const EVENTS: usize = 4096;
 
 pub struct Watch {
-    /// Not a pipe, but a descriptor that is read like one: events come as bytes.
+    /// The inotify descriptor. It is not a pipe, but can be read like one.
     events: Receiver,
 }
 
 impl Watch {
-    /// The folders must exist.
+    /// The directories must exist.
     pub fn new(folders: &[&Path]) -> Result<Self, Problem> {
         let fail = |error: std::io::Error| {
             Problem::new("watch", format!("cannot watch files: {error}"))
@@ -34,7 +34,7 @@ impl Watch {
         Ok(Watch { events })
     }
 
-    /// Returns at once if something changed since the last call.
+    /// Returns immediately if something has changed since the last call.
     pub async fn changed(&self) {
         let mut taken = [0; EVENTS];
         loop {
@@ -42,11 +42,11 @@ impl Watch {
                 return std::future::pending().await;
             }
             let mut some = false;
-            // Which file it was does not matter; the events are only taken out of the queue.
+            // Only drain the queue. It does not matter which file changed.
             while matches!(self.events.try_read(&mut taken), Ok(1..)) {
                 some = true;
             }
-            // Readiness may be a false alarm.
+            // Readiness can be spurious.
             if some {
                 return;
             }

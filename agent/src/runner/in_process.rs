@@ -6,13 +6,13 @@ use super::{Ending, Job, Launcher, sealed};
 use crate::link::outbox::Outbox;
 use std::sync::Arc;
 
-pub struct InPlace {
+pub struct InProcess {
     pub executor: Arc<Executor>,
     pub outbox: Arc<Outbox>,
 }
 
 #[tonic::async_trait]
-impl Launcher for InPlace {
+impl Launcher for InProcess {
     async fn run(&self, job: &Job) -> Ending {
         let order = job.order.clone();
         let material = match sealed::take(&self.executor.paths, &order.id) {
@@ -25,7 +25,7 @@ impl Launcher for InPlace {
     }
 
     async fn attach(&self, job: &Job) -> Ending {
-        // Never asked for, as nothing of an earlier life is active; running again is right all the same.
+        // Never called, because no in-process order survives a restart. Running the order again would still be correct.
         self.run(job).await
     }
 

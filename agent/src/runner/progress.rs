@@ -1,4 +1,4 @@
-//! Lines of progress: from an order in the agent straight to the outbox, from a unit through a file that the agent follows.
+//! Delivers progress lines. An in-process order writes to the outbox, and a unit writes to a file that the agent follows.
 
 use crate::context::Progress;
 use crate::host::files;
@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Bytes of progress of one order: it lies in memory (tmpfs).
+/// The size limit of one order's progress file, which is in memory (tmpfs).
 const MAX_FILE: u64 = 1024 * 1024;
-/// Bytes of one line.
+/// The longest line, in bytes.
 const MAX_LINE: usize = 1024;
 /// Bytes read at once.
 const CHUNK: u64 = 64 * 1024;
@@ -25,11 +25,11 @@ pub fn file(paths: &Paths, id: &str) -> PathBuf {
 
 pub fn discard(paths: &Paths, id: &str) {
     if let Err(problem) = files::remove(&file(paths, id)) {
-        tracing::warn!(order = id, %problem, "a progress file was not removed");
+        tracing::warn!(order = id, %problem, "cannot remove the progress file");
     }
 }
 
-/// To the coordinator, numbered.
+/// Numbers the lines and queues them for the coordinator.
 pub struct ToOutbox {
     id: String,
     outbox: Arc<Outbox>,
@@ -56,7 +56,7 @@ impl Progress for ToOutbox {
     }
 }
 
-/// Into the file that the agent follows.
+/// Appends the lines to the file that the agent follows.
 pub struct ToFile {
     inner: Mutex<(File, u64)>,
 }
@@ -67,7 +67,7 @@ impl ToFile {
         if let Some(folder) = path.parent() {
             files::make_folder(folder, 0o700)?;
         }
-        // A later start of the same order goes on where the earlier one ended, so that numbers stay unique.
+        // A restarted order appends to the existing file, so that line numbers stay unique.
         let opened = File::options()
             .append(true)
             .create(true)
@@ -75,7 +75,7 @@ impl ToFile {
             .open(&path)
             .and_then(|file| Ok((file.metadata()?.len(), file)));
         let (size, file) = opened.map_err(|error| {
-            Problem::new("file", format!("cannot open a file: {error}"))
+            Problem::new("file", format!("cannot open the progress file: {error}"))
                 .at(path.display().to_string())
         })?;
         Ok(ToFile {
@@ -90,14 +90,14 @@ impl Progress for ToFile {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         let (file, size) = &mut *inner;
         *size += line.len() as u64;
-        // Progress is for people; an order does not fail for want of it.
+        // Progress is only informational, so a failed write does not fail the order.
         if *size <= MAX_FILE && file.write_all(line.as_bytes()).is_err() {
             *size = MAX_FILE;
         }
     }
 }
 
-/// Follows such a file.
+/// Follows a progress file.
 #[derive(Default)]
 pub struct Tail {
     offset: u64,
@@ -105,7 +105,7 @@ pub struct Tail {
 }
 
 impl Tail {
-    /// Whole lines since the last call; a line under way is left for the next.
+    /// Returns the complete lines written since the last call. A partial line is kept for the next call.
     pub fn read(&mut self, paths: &Paths, id: &str) -> Vec<String> {
         let mut lines = Vec::new();
         let Ok(mut file) = File::open(file(paths, id)) else {
@@ -137,7 +137,7 @@ impl Tail {
     }
 }
 
-/// Control characters would break lines and terminals.
+/// Truncates the text and replaces control characters, which would break lines and terminals.
 fn one_line(text: &str) -> String {
     let mut line = String::new();
     // The cause and the next step of a problem are on indented lines.

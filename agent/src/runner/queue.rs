@@ -1,7 +1,7 @@
 //! Passes accepted orders to a launcher and records their results in the journal.
 
 use super::executor::{failed, timeout_of};
-use super::recover::{Found, Recovery, recover as judge};
+use super::recover::{Found, Recovery, recover as decide};
 use super::systemd::unit_of;
 use super::{Ending, Job, Launcher, Runner, sealed};
 use crate::host::clock::now_ms;
@@ -15,36 +15,36 @@ pub enum Work {
     Attach(String),
 }
 
-/// Decides on every order that was under way; returns those that go through the unit queue first.
+/// Recovers every unfinished order. Returns the work that must precede the unit queue.
 pub async fn recover(runner: &Arc<Runner>) -> Result<Vec<Work>, Problem> {
-    let mut again = Vec::new();
-    let unfinished = runner.book().journal.unfinished();
+    let mut recovered = Vec::new();
+    let unfinished = runner.records().journal.unfinished();
     for id in unfinished {
-        let Some(entry) = runner.book().journal.get(&id)? else {
+        let Some(entry) = runner.records().journal.get(&id)? else {
             continue;
         };
         let unit_active = match &entry.state {
             State::Running { unit } => runner.settings.units.is_active(unit).await,
             State::Accepted | State::Finished { .. } => false,
         };
-        let found = Found {
+        let host = Found {
             unit_active,
-            sealed_there: sealed::is_there(&runner.settings.paths, &id),
+            sealed_there: sealed::exists(&runner.settings.paths, &id),
             now_ms: now_ms(),
         };
         let queued = is_queued(&entry.order);
-        let recovery = judge(&entry, timeout_of(&entry.order), found);
-        tracing::info!(order = id, ?recovery, "an order was under way");
+        let recovery = decide(&entry, timeout_of(&entry.order), host);
+        tracing::info!(order = id, ?recovery, "recovering an unfinished order");
         match recovery {
-            Recovery::Attach => again.insert(0, Work::Attach(id)),
-            Recovery::Rerun if queued => again.push(Work::Run(id)),
-            Recovery::Rerun => runner.spawn_in_place(id),
+            Recovery::Attach => recovered.insert(0, Work::Attach(id)),
+            Recovery::Rerun if queued => recovered.push(Work::Run(id)),
+            Recovery::Rerun => runner.spawn_unqueued(id),
             Recovery::Interrupted(problem) => runner.finish(interrupted(&id, problem), None),
-            Recovery::Forget => runner.book().journal.forget(&id)?,
+            Recovery::Forget => runner.records().journal.forget(&id)?,
             Recovery::Nothing => {}
         }
     }
-    Ok(again)
+    Ok(recovered)
 }
 
 /// Whether the order waits for the unit orders before it.
@@ -53,7 +53,7 @@ pub fn is_queued(order: &Order) -> bool {
     action.is_some_and(|it| it.properties().queued)
 }
 
-/// One order at a time: they change packages, services and certificates of the same machine.
+/// Runs queued orders one at a time, because they change the packages, services and certificates of the same machine.
 pub async fn run_units(runner: Weak<Runner>, first: Vec<Work>, mut queue: mpsc::Receiver<Work>) {
     for work in first {
         let Some(runner) = runner.upgrade() else {
@@ -74,7 +74,7 @@ async fn step(runner: &Runner, work: Work) {
     match work {
         Work::Run(id) => run(runner, &*units, &id).await,
         Work::Attach(id) => {
-            let entry = runner.book().journal.get(&id);
+            let entry = runner.records().journal.get(&id);
             if let Ok(Some(entry)) = entry {
                 let job = Job {
                     unit: unit_of(&id),
@@ -86,8 +86,8 @@ async fn step(runner: &Runner, work: Work) {
     }
 }
 
-pub async fn run_in_place(runner: &Runner, id: &str) {
-    let entry = runner.book().journal.get(id).ok().flatten();
+pub async fn run_unqueued(runner: &Runner, id: &str) {
+    let entry = runner.records().journal.get(id).ok().flatten();
     let action = entry.and_then(|entry| entry.order.action);
     let launcher: Arc<dyn Launcher> = match action.is_some_and(|it| it.runs_in_unit()) {
         true => runner.settings.units.clone(),
@@ -98,7 +98,7 @@ pub async fn run_in_place(runner: &Runner, id: &str) {
 
 async fn run(runner: &Runner, launcher: &dyn Launcher, id: &str) {
     let unit = unit_of(id);
-    let started = runner.book().journal.set_running(id, &unit);
+    let started = runner.records().journal.set_running(id, &unit);
     let ending = match started {
         Ok(entry) => {
             let job = Job {

@@ -1,28 +1,28 @@
-//! What becomes of an order that was under way when the agent stopped: pure, tested by a table.
+//! Decides what happens to an order that was unfinished when the agent stopped. The decision is pure.
 
 use crate::state::journal::{Entry, State};
 use quorate_proto::v1::Problem;
 use std::time::Duration;
 
-/// Starts of one order: one that takes the machine down with it must not do so for ever.
+/// Limits the attempts of one order, so that an order that crashes the machine does not do so forever.
 const MAX_ATTEMPTS: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Recovery {
-    /// It still runs.
+    /// Its unit is still running.
     Attach,
     Rerun,
     Interrupted(Problem),
-    /// Its result carries a secret: the coordinator delivers it again.
+    /// Its result carries a secret, so the entry is dropped and the coordinator delivers the order again.
     Forget,
     Nothing,
 }
 
-/// What is known of the machine when the agent comes back.
+/// The state of the machine when the agent restarts.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
     pub unit_active: bool,
-    /// The sealed part is still in memory; a reboot takes it away.
+    /// Whether the order's secrets are still on tmpfs. A reboot clears them.
     pub sealed_there: bool,
     pub now_ms: i64,
 }
@@ -47,20 +47,18 @@ pub fn recover(entry: &Entry, timeout: Duration, found: Found) -> Recovery {
         return Recovery::Forget;
     }
     if started && !in_unit {
-        // Membership changes are among these: what they did is to be observed before the next one.
-        return interrupted("the agent stopped while it ran");
+        // These include membership changes, whose effect must be observed before the next one is made.
+        return interrupted("the agent stopped while the order was running");
     }
     let age = u64::try_from(found.now_ms - entry.at).unwrap_or(0);
     if Duration::from_millis(age) > timeout {
-        return interrupted("its time was over when the agent came back");
+        return interrupted("the order timed out before the agent restarted");
     }
     if entry.attempts >= MAX_ATTEMPTS {
-        return interrupted("it was started several times and never came to an end");
+        return interrupted("the order was started several times and never finished");
     }
     if entry.sealed && !found.sealed_there {
-        return interrupted(
-            "the secrets that came with it are gone, as they are kept in memory only",
-        );
+        return interrupted("the order's secrets were lost, because they are kept only in memory");
     }
     Recovery::Rerun
 }
@@ -69,7 +67,7 @@ fn interrupted(cause: &str) -> Recovery {
     Recovery::Interrupted(
         Problem::new("order-interrupted", "the order was interrupted")
             .because(cause)
-            .next("none: the coordinator looks at the node and orders anew"),
+            .next("none: the coordinator checks the node and retries"),
     )
 }
 
@@ -102,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn table() {
+    fn recovery_depends_on_the_order_and_the_host() {
         let running = || State::Running {
             unit: "u".to_owned(),
         };
@@ -157,20 +155,20 @@ mod tests {
             (install(running()), gone, "rerun"),
             (install(running()), clock_back, "rerun"),
             (install(State::Accepted), gone, "rerun"),
-            (install(running()), late, "its time was over"),
+            (install(running()), late, "the order timed out"),
             (
                 tried(install(running())),
                 gone,
-                "it was started several times",
+                "the order was started several times",
             ),
             (
                 sealed(install(running())),
                 gone,
-                "the secrets that came with it",
+                "the order's secrets were lost",
             ),
             (sealed(install(running())), kept, "rerun"),
             (add(State::Accepted), gone, "rerun"),
-            (add(State::Accepted), late, "its time was over"),
+            (add(State::Accepted), late, "the order timed out"),
             (add(running()), gone, "the agent stopped"),
             (export(State::Accepted), gone, "forget"),
             (export(running()), gone, "forget"),

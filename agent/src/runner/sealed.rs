@@ -1,4 +1,4 @@
-//! Secrets on their way into an order: in memory only (tmpfs), and gone once the order has taken them.
+//! Passes secrets to an order through tmpfs. They are deleted as soon as the order has read them.
 
 use crate::host::files;
 use crate::paths::Paths;
@@ -11,11 +11,11 @@ pub fn put(paths: &Paths, id: &str, bytes: &[u8]) -> Result<(), Problem> {
     files::write_atomic(&file(paths, id), bytes, 0o600)
 }
 
-pub fn is_there(paths: &Paths, id: &str) -> bool {
+pub fn exists(paths: &Paths, id: &str) -> bool {
     file(paths, id).exists()
 }
 
-/// Reads and removes.
+/// Reads the secrets and deletes their file.
 pub fn take(paths: &Paths, id: &str) -> Result<Option<JoinMaterial>, Problem> {
     let file = file(paths, id);
     let Some(bytes) = files::read_optional(&file)?.map(Zeroizing::new) else {
@@ -26,15 +26,18 @@ pub fn take(paths: &Paths, id: &str) -> Result<Option<JoinMaterial>, Problem> {
     JoinMaterial::decode(bytes.as_slice())
         .map(Some)
         .map_err(|error| {
-            Problem::new("order-malformed", "the order's sealed part cannot be read")
-                .because(error.to_string())
-                .next("install the same version of both packages")
+            Problem::new(
+                "order-malformed",
+                "cannot decode the secrets sent with the order",
+            )
+            .because(error.to_string())
+            .next("install the same version of quorate on the coordinator and on this node")
         })
 }
 
 pub fn discard(paths: &Paths, id: &str) {
     if let Err(problem) = files::remove(&file(paths, id)) {
-        tracing::error!(order = id, %problem, "a sealed part was not removed");
+        tracing::error!(order = id, %problem, "cannot remove the order's secrets");
     }
 }
 
@@ -65,10 +68,10 @@ mod tests {
             take(&paths, "x").expect("taken").map(|m| m.token),
             Some("t".to_owned())
         );
-        assert!(!is_there(&paths, "x"));
+        assert!(!exists(&paths, "x"));
         assert!(take(&paths, "x").expect("nothing left").is_none());
         put(&paths, "x", &[0xff; 9]).expect("put");
         assert_eq!(take(&paths, "x").expect_err("read").code, "order-malformed");
-        assert!(!is_there(&paths, "x"));
+        assert!(!exists(&paths, "x"));
     }
 }

@@ -1,4 +1,4 @@
-//! Transient units: an order in one of them survives a restart or an upgrade of the agent.
+//! Starts transient systemd units. An order that runs in one survives a restart or an upgrade of the agent.
 
 use crate::host::service;
 use crate::host::tool::Tool;
@@ -7,17 +7,17 @@ use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Beyond the order's own time, so that the executor's account of a timeout comes first.
+/// Added to the order's timeout, so that the executor reports a timeout before systemd kills the unit.
 const SLACK: Duration = Duration::from_secs(60);
-/// From asking a unit to stop to killing it.
+/// The time between SIGTERM and SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What is asked of systemd; a test answers in its place.
+/// The calls to systemd. Tests substitute a fake.
 #[tonic::async_trait]
 pub trait Units: Send + Sync + 'static {
     async fn start(&self, unit: &str, id: &str, timeout: Duration) -> Result<(), Problem>;
     async fn is_active(&self, unit: &str) -> Result<bool, Problem>;
-    /// Why a unit ended ("oom-kill", "timeout", "signal"); forgets the unit.
+    /// Returns why a unit ended ("oom-kill", "timeout", "signal"), and resets its failed state.
     async fn verdict(&self, unit: &str) -> String;
 }
 
@@ -38,13 +38,14 @@ impl Units for Systemd {
         let arguments = arguments(unit, id, timeout, &program, root, log.as_deref());
         let start = || Tool::new("systemd-run").args(arguments.clone()).ok();
         let mut started = start().await;
-        // A failed unit of an earlier start keeps the name.
+        // A failed unit from an earlier attempt still occupies the name.
         let failed = |state: String| state == "failed";
         if started.is_err() && service::active_state(unit).await.is_ok_and(failed) {
             service::reset_failed(unit).await?;
             started = start().await;
         }
-        // On a machine that is busy systemd-run may be given up while the unit starts: the order runs, and nobody may take it for failed.
+        // On a busy machine, systemd-run can time out although the unit starts. The order is then running and must not be reported as
+        // failed.
         if started.is_err() && self.is_active(unit).await.unwrap_or(false) {
             return Ok(());
         }
@@ -66,7 +67,7 @@ impl Units for Systemd {
     }
 }
 
-/// Completes half-installed pairs with a machine's full rights, which the daemon itself does not have. Ends with it.
+/// Finishes installing key pairs in a transient unit, which has privileges that the daemon lacks. Waits for the unit to exit.
 pub async fn complete_pairs(paths: &Paths) -> Result<(), Problem> {
     let program = own_program()?;
     Tool::new("systemd-run")
@@ -94,7 +95,7 @@ fn arguments(
         "--no-ask-password".to_owned(),
         format!("--unit={unit}"),
         format!("--description=quorate order {id}"),
-        // Returns once the program runs.
+        // systemd-run returns as soon as the program has started.
         "--service-type=exec".to_owned(),
     ];
     let seconds = (timeout + SLACK).as_secs();
@@ -118,7 +119,7 @@ fn arguments(
     arguments
 }
 
-/// After an upgrade the running program's file is gone; the new one has its name.
+/// Returns the path of this program. After an upgrade the running file is deleted, and the new one has the same path.
 fn own_program() -> Result<PathBuf, Problem> {
     let program = std::env::current_exe()
         .map_err(|error| Problem::new("agent-program", error.to_string()))?;
@@ -134,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_argument_list() {
+    fn systemd_run_arguments() {
         let id = "01JD0000000000000000000001";
         let unit = unit_of(id);
         assert_eq!(unit, "quorate-order-01jd0000000000000000000001.service");

@@ -1,4 +1,4 @@
-//! The agent behind its link, over real mTLS, with orders from a script.
+//! Tests the runner and the link together over real mTLS, with scripted orders.
 
 mod delivery;
 mod logs;
@@ -7,7 +7,7 @@ mod session;
 mod takeover;
 
 use super::executor::{Execute, Executor};
-use super::in_process::InPlace;
+use super::in_process::InProcess;
 use super::*;
 use crate::context::{Context, Done, Outcome};
 use crate::link::Link;
@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Counts what it runs; holds back an installation until it is let go.
+/// Counts the orders that it runs, and blocks an installation until `go` is notified.
 #[derive(Default)]
 struct Script {
     runs: AtomicU32,
@@ -116,7 +116,7 @@ impl Node {
         });
         let states: Arc<Mutex<Vec<LinkState>>> = Arc::default();
         let seen = states.clone();
-        let in_place = Arc::new(InPlace {
+        let in_process = Arc::new(InProcess {
             executor,
             outbox: outbox.clone(),
         });
@@ -125,15 +125,15 @@ impl Node {
             paths,
             node_id: "n1".to_owned(),
             node_name: "n1".to_owned(),
-            short: in_place.clone(),
-            units: in_place,
+            short: in_process.clone(),
+            units: in_process,
             observe: Arc::new(|sequence, pace, changed| {
                 Box::pin(async move {
                     if changed == Changed::Nothing && pace.watch.iter().any(|it| it.host == "slow")
                     {
                         std::future::pending::<()>().await;
                     }
-                    // Shows which endpoints it was asked to watch.
+                    // The report echoes the endpoints that the agent was asked to watch.
                     let dials = pace.watch.into_iter().map(|endpoint| DialCount {
                         endpoint: Some(endpoint),
                         ..DialCount::default()
@@ -180,7 +180,7 @@ impl Agent {
         soon("the end", self.link).await.expect("no panic");
     }
 
-    /// As a crash leaves it.
+    /// Stops the agent without a goodbye, as a crash would.
     async fn kill(self) {
         self.link.abort();
         let _ = self.link.await;
@@ -215,9 +215,16 @@ fn order(number: u32, action: Action) -> Order {
     }
 }
 
-/// One that the agent carries out itself.
+/// An order that runs in the agent's process.
 fn short(number: u32) -> Order {
     order(number, Action::DeleteNode(DeleteNode::default()))
+}
+
+fn short_at_epoch(number: u32, epoch: u64) -> Order {
+    Order {
+        epoch,
+        ..short(number)
+    }
 }
 
 fn install(number: u32, how: &str) -> Order {
@@ -243,54 +250,37 @@ fn code(done: &OrderDone) -> String {
     problem.map(|problem| problem.code).unwrap_or_default()
 }
 
-async fn accepted(session: &mut Session) -> String {
-    let pick = |message| {
-        let FromAgent::Accepted(accepted) = message else {
-            return None;
+/// Waits for the next message of one kind and returns its payload, or `None` if the session ends first.
+macro_rules! next_message {
+    ($session:ident, $kind:ident) => {{
+        let pick = |message| {
+            let FromAgent::$kind(payload) = message else {
+                return None;
+            };
+            Some(payload)
         };
-        Some(accepted.id)
-    };
-    session.next(pick).await.expect("accepted")
+        $session.next(pick).await
+    }};
+}
+
+async fn accepted(session: &mut Session) -> String {
+    next_message!(session, Accepted).expect("accepted").id
 }
 
 async fn beat(session: &mut Session) -> Option<u64> {
-    let pick = |message| {
-        let FromAgent::Heartbeat(beat) = message else {
-            return None;
-        };
-        Some(beat.sequence)
-    };
-    session.next(pick).await
+    next_message!(session, Heartbeat).map(|beat| beat.sequence)
 }
 
 async fn report(session: &mut Session) -> Option<u64> {
-    let pick = |message| {
-        let FromAgent::Report(report) = message else {
-            return None;
-        };
-        Some(report.sequence)
-    };
-    session.next(pick).await
+    next_message!(session, Report).map(|report| report.sequence)
 }
 
 async fn progress(session: &mut Session) -> Option<(u64, String)> {
-    let pick = |message| {
-        let FromAgent::Progress(progress) = message else {
-            return None;
-        };
-        Some((progress.sequence, progress.line))
-    };
-    session.next(pick).await
+    next_message!(session, Progress).map(|progress| (progress.sequence, progress.line))
 }
 
 async fn goodbye(session: &mut Session) -> Option<String> {
-    let pick = |message| {
-        let FromAgent::Goodbye(goodbye) = message else {
-            return None;
-        };
-        Some(goodbye.reason)
-    };
-    session.next(pick).await
+    next_message!(session, Goodbye).map(|goodbye| goodbye.reason)
 }
 
 async fn welcomed(coordinator: &mut Coordinator, epoch: u64) -> Session {

@@ -1,4 +1,4 @@
-//! Runs an order in a transient unit and notices its end: by its record, or by the unit being gone without one.
+//! Runs an order in a transient unit. The order has ended when its journal entry has a result, or when the unit has exited without one.
 
 use super::executor::{Executor, failed, timeout_of};
 use super::file_watch::Watch;
@@ -15,7 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the unit itself is asked after; results and progress are noticed at once.
+/// How often systemd is polled for the unit's state. Results and progress are noticed immediately through inotify.
 const UNIT_CHECK: Duration = Duration::from_secs(2);
 
 pub struct Unit<U> {
@@ -56,7 +56,7 @@ struct Follower<'a, U> {
     watch: Watch,
     tail: Tail,
     lines: ToOutbox,
-    /// The record as it was last looked at: inode and time of change.
+    /// The inode and ctime of the journal entry when it was last read.
     seen: Option<(u64, i64)>,
 }
 
@@ -94,12 +94,12 @@ impl<'a, U: Units> Follower<'a, U> {
         }
     }
 
-    /// systemd that does not answer is no sign that the unit is gone.
+    /// A failed query to systemd does not mean that the unit has exited.
     async fn is_gone(&self) -> bool {
         match self.launcher.units.is_active(&self.job.unit).await {
             Ok(active) => !active,
             Err(problem) => {
-                tracing::warn!(%problem, "systemd does not answer");
+                tracing::warn!(%problem, "cannot query systemd for the unit's state");
                 false
             }
         }
@@ -111,7 +111,7 @@ impl<'a, U: Units> Follower<'a, U> {
         }
     }
 
-    /// Reads the record only after it was replaced: it can be large, and progress wakes us often.
+    /// Reads the journal entry only after it was replaced, because it can be large and progress wakes this task often.
     fn result(&mut self) -> Option<OrderResult> {
         let paths = &self.launcher.paths;
         let id = &self.job.order.id;
@@ -128,14 +128,15 @@ impl<'a, U: Units> Follower<'a, U> {
     }
 }
 
-/// The other side: what the unit runs. Whatever happens is recorded, if the disk takes it.
+/// The entry point inside the unit. It runs the order and records any outcome in the journal.
 pub async fn execute(executor: &Executor, id: &str) -> Result<(), Problem> {
     let paths = &executor.paths;
-    let entry = journal::read(paths, id)?.ok_or_else(|| not_to_run(id, "it is not known"))?;
+    let entry = journal::read(paths, id)?
+        .ok_or_else(|| not_runnable(id, "the order is not in the journal"))?;
     match &entry.state {
         State::Running { .. } => {}
-        State::Accepted => return Err(not_to_run(id, "the agent has not started it")),
-        State::Finished { .. } => return Err(not_to_run(id, "it is finished")),
+        State::Accepted => return Err(not_runnable(id, "the agent has not started it")),
+        State::Finished { .. } => return Err(not_runnable(id, "the order has already finished")),
     }
     let lines = Arc::new(ToFile::create(paths, id)?);
     let mut result = match sealed::take(paths, id) {
@@ -146,18 +147,18 @@ pub async fn execute(executor: &Executor, id: &str) -> Result<(), Problem> {
     journal::write_result(paths, &entry, result)
 }
 
-fn not_to_run(id: &str, cause: &str) -> Problem {
-    Problem::new("order-not-to-run", "this order is not to be run")
+fn not_runnable(id: &str, cause: &str) -> Problem {
+    Problem::new("order-not-to-run", "cannot run this order")
         .at(id)
         .because(cause)
-        .next("none: the agent starts orders by itself")
+        .next("none: the agent starts orders automatically")
 }
 
 fn died(job: &Job, verdict: &str) -> Problem {
     let node = job.order.node.as_ref().map_or("NODE", |node| &node.name);
     Problem::new("order-interrupted", "the order ended without a result")
         .at(&job.unit)
-        .because(format!("systemd says: {verdict}"))
+        .because(format!("systemd reports the unit's result as {verdict}"))
         .next(format!("quorate logs {node}"))
 }
 

@@ -6,14 +6,14 @@ use quorate_proto::v1::{Order, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The highest epoch and generations seen. Never goes down, so that a coordinator restored from an old copy can order nothing.
+/// Its values never decrease, so a coordinator that runs from an old copy of its state cannot give orders.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
     pub epoch: u64,
-    /// That the epoch was really given out, as its coordinator's welcome said: for one that was superseded and does not know.
+    /// The proof from the welcome that this epoch was really issued. The agent shows it to a superseded coordinator.
     #[serde(default)]
     pub proof: Vec<u8>,
-    /// Cluster -> revision of its file.
+    /// The highest revision of the cluster file, by cluster ID.
     pub generations: BTreeMap<String, u64>,
 }
 
@@ -25,15 +25,15 @@ impl Fence {
         Err(Problem::new(
             "stale-coordinator",
             format!(
-                "the coordinator's epoch {epoch} is lower than {}, which was seen before",
+                "the coordinator's epoch {epoch} is lower than epoch {}, which this agent has already seen",
                 self.epoch
             ),
         )
-        .because("stale coordinator: an old copy of its state runs somewhere")
-        .next("stop the old coordinator; one that was brought back on purpose is brought back with: quorate restore"))
+        .because("stale coordinator: it is running from an old copy of its state")
+        .next("stop the old coordinator; to go back to old state on purpose, use: quorate restore"))
     }
 
-    /// Raises to what was seen; returns whether anything changed and has to be stored.
+    /// Raises the epoch. Returns whether the fence changed and must be stored.
     pub fn raise_epoch(&mut self, epoch: u64) -> bool {
         let higher = epoch > self.epoch;
         if higher {
@@ -43,14 +43,14 @@ impl Fence {
         higher
     }
 
-    /// The same, by a welcome that carries the proof.
+    /// Like [`Fence::raise_epoch`], but also records the proof from the welcome.
     pub fn raise_proven(&mut self, epoch: u64, proof: &[u8]) -> bool {
         let higher = self.raise_epoch(epoch);
-        let news = epoch == self.epoch && self.proof != proof;
-        if news {
+        let proof_changed = epoch == self.epoch && self.proof != proof;
+        if proof_changed {
             self.proof = proof.to_vec();
         }
-        higher || news
+        higher || proof_changed
     }
 
     pub fn raise(&mut self, order: &Order) -> bool {
@@ -63,7 +63,7 @@ impl Fence {
         higher
     }
 
-    /// The higher of both, epoch and each generation.
+    /// Takes the higher epoch and, for each cluster, the higher generation.
     pub fn merge(&mut self, other: Fence) {
         self.raise_epoch(other.epoch);
         for (cluster, generation) in other.generations {
@@ -84,12 +84,12 @@ impl Fence {
         Err(Problem::new(
             "stale-generation",
             format!(
-                "the order belongs to revision {} of cluster {}; revision {seen} was seen before",
+                "the order belongs to revision {} of cluster {}, but this agent has already seen revision {seen}",
                 order.generation, cluster.name
             ),
         )
-        .because("the cluster's file has changed since the order was made")
-        .next("none: the coordinator orders anew from the current file"))
+        .because("the cluster file has changed since the order was created")
+        .next("none: the coordinator sends new orders from the current cluster file"))
     }
 }
 
@@ -100,10 +100,12 @@ pub fn load(paths: &Paths) -> Result<Fence, Problem> {
     serde_json::from_slice(&bytes).map_err(|error| {
         Problem::new(
             "fence-unreadable",
-            format!("cannot parse the fence: {error}"),
+            format!("cannot parse the fence file: {error}"),
         )
         .at(fence_file(paths).display().to_string())
-        .because("without it a stale coordinator could not be told from the current one")
+        .because(
+            "the agent needs this file to distinguish a stale coordinator from the current one",
+        )
         .next("remove the file only if no old copy of the coordinator can be running")
     })
 }

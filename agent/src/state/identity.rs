@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use zeroize::Zeroizing;
 
-/// Endpoints that are remembered: more coordinators than anybody runs.
+/// The most coordinator addresses to store. No real installation has this many.
 pub const MAX_ENDPOINTS: usize = 16;
 
 #[derive(Clone, Debug)]
 pub struct AgentIdentity {
     pub node_id: String,
     pub node_name: String,
-    /// host:port of the coordinators, the preferred one first.
+    /// The coordinator's addresses as host:port, in order of preference.
     pub endpoints: Vec<String>,
     pub material: TlsMaterial,
     pub not_before: SystemTime,
@@ -33,14 +33,14 @@ struct AgentFile {
     session_endpoints: Vec<String>,
 }
 
-/// What a coordinator hands back for a certificate request.
+/// The coordinator's response to a certificate signing request.
 pub struct Granted {
     pub certificate_pem: String,
     pub ca_bundle_pem: String,
 }
 
 impl AgentIdentity {
-    /// Checks that key, certificate and authorities belong together before anything relies on them.
+    /// Builds an identity after checking that the key, the certificate and the CAs belong together.
     pub fn assemble(
         node_id: String,
         node_name: String,
@@ -49,13 +49,11 @@ impl AgentIdentity {
         granted: Granted,
     ) -> Result<Self, Problem> {
         if !quorate_pki::pair_matches(&granted.certificate_pem, &key_pem) {
-            return Err(broken("the certificate does not belong to the key"));
+            return Err(broken("the certificate does not match the private key"));
         }
         let signed = quorate_pki::signed_by(&granted.certificate_pem, &granted.ca_bundle_pem);
         if !signed.map_err(|error| unreadable(&error))? {
-            return Err(broken(
-                "the certificate is signed by none of the authorities",
-            ));
+            return Err(broken("the certificate is not signed by a trusted CA"));
         }
         let info = quorate_pki::inspect_pem(&granted.certificate_pem)
             .map_err(|error| unreadable(&error))?
@@ -63,7 +61,9 @@ impl AgentIdentity {
             .next()
             .ok_or_else(|| broken("the certificate file is empty"))?;
         if endpoints.is_empty() || endpoints.len() > MAX_ENDPOINTS {
-            return Err(broken("there must be 1 to 16 endpoints"));
+            return Err(broken(
+                "the identity must have 1 to 16 coordinator addresses",
+            ));
         }
         for endpoint in &endpoints {
             parse_endpoint(endpoint)?;
@@ -82,38 +82,38 @@ impl AgentIdentity {
         })
     }
 
-    /// `None`: not enrolled yet.
+    /// Returns `None` if the node is not enrolled.
     pub fn load(paths: &Paths) -> Result<Option<Self>, Problem> {
         let folder = paths.identity();
-        let Some(described) = files::read_optional(&folder.join("agent.json"))? else {
+        let Some(agent_file) = files::read_optional(&folder.join("agent.json"))? else {
             return Ok(None);
         };
-        let place = |problem: Problem| problem.at(folder.display().to_string());
-        let described: AgentFile = serde_json::from_slice(&described)
-            .map_err(|error| place(broken(&format!("agent.json cannot be parsed: {error}"))))?;
+        let locate = |problem: Problem| problem.at(folder.display().to_string());
+        let agent_file: AgentFile = serde_json::from_slice(&agent_file)
+            .map_err(|error| locate(broken(&format!("agent.json cannot be parsed: {error}"))))?;
         let key_pem = Zeroizing::new(files::read_text(&folder.join("key.pem"))?);
         let granted = Granted {
             certificate_pem: files::read_text(&folder.join("cert.pem"))?,
             ca_bundle_pem: files::read_text(&folder.join("ca.pem"))?,
         };
         Self::assemble(
-            described.node_id,
-            described.node_name,
-            described.session_endpoints,
+            agent_file.node_id,
+            agent_file.node_name,
+            agent_file.session_endpoints,
             key_pem,
             granted,
         )
         .map(Some)
-        .map_err(place)
+        .map_err(locate)
     }
 
-    /// All or nothing: a reader sees the old folder or the new one.
+    /// Saves the identity atomically. A reader sees either the old directory or the new one.
     pub fn save(&self, paths: &Paths) -> Result<(), Problem> {
         let folder = paths.identity();
         let fresh = sibling(&folder);
         files::remove_tree(&fresh)?;
         files::make_folder(&fresh, 0o700)?;
-        let described = serde_json::to_vec_pretty(&AgentFile {
+        let agent_file = serde_json::to_vec_pretty(&AgentFile {
             node_id: self.node_id.clone(),
             node_name: self.node_name.clone(),
             session_endpoints: self.endpoints.clone(),
@@ -124,15 +124,15 @@ impl AgentIdentity {
             ("key.pem", material.key_pem.as_bytes()),
             ("cert.pem", material.cert_chain_pem.as_bytes()),
             ("ca.pem", material.ca_bundle_pem.as_bytes()),
-            ("agent.json", described.as_slice()),
+            ("agent.json", agent_file.as_slice()),
         ] {
             files::write_atomic(&fresh.join(name), content, 0o600)?;
         }
-        put_in_place(&fresh, &folder)?;
+        swap_in(&fresh, &folder)?;
         files::remove_tree(&fresh)
     }
 
-    /// The same agent with a new certificate.
+    /// Returns this identity with a new key and certificate.
     pub fn renewed(&self, request: KeyRequest, granted: Granted) -> Result<Self, Problem> {
         Self::assemble(
             self.node_id.clone(),
@@ -144,7 +144,7 @@ impl AgentIdentity {
     }
 }
 
-/// Adds what the coordinator announces in front of what is known; malformed ones are left out.
+/// Puts the announced endpoints before the known ones, and drops malformed ones.
 pub fn merge_endpoints(known: &[String], announced: &[String]) -> Vec<String> {
     let mut merged: Vec<String> = Vec::new();
     for endpoint in announced.iter().chain(known) {
@@ -156,8 +156,8 @@ pub fn merge_endpoints(known: &[String], announced: &[String]) -> Vec<String> {
     merged
 }
 
-/// Exchanges the folders in one step, so that there is no moment without an identity.
-fn put_in_place(fresh: &Path, folder: &Path) -> Result<(), Problem> {
+/// Exchanges the directories atomically, so that an identity exists at all times.
+fn swap_in(fresh: &Path, folder: &Path) -> Result<(), Problem> {
     let moved = if folder.exists() {
         renameat2(
             AT_FDCWD,
@@ -174,7 +174,7 @@ fn put_in_place(fresh: &Path, folder: &Path) -> Result<(), Problem> {
     moved
         .and_then(|()| fs::File::open(parent)?.sync_all())
         .map_err(|error| {
-            broken(&format!("the folder cannot be put in place: {error}"))
+            broken(&format!("cannot replace the identity directory: {error}"))
                 .at(folder.display().to_string())
         })
 }
@@ -190,7 +190,7 @@ fn unreadable(error: &PkiError) -> Problem {
 fn broken(cause: &str) -> Problem {
     Problem::new("identity-broken", "the agent's identity cannot be used")
         .because(cause)
-        .next("enrol again: quorate-agent enroll --force TOKEN")
+        .next("enroll again: quorate-agent enroll --force TOKEN")
 }
 
 pub fn not_enrolled() -> Problem {
@@ -206,7 +206,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn is_replaced_as_a_whole() {
+    fn an_identity_is_replaced_atomically() {
         let folder = tempfile::tempdir().expect("folder");
         let paths = Paths::under(folder.path());
         let authority = fake_coordinator::authority();
@@ -232,18 +232,18 @@ mod tests {
     }
 
     #[test]
-    fn a_half_written_one_is_not_used() {
+    fn a_partial_or_mismatched_identity_is_not_used() {
         let folder = tempfile::tempdir().expect("folder");
         let paths = Paths::under(folder.path());
         let authority = fake_coordinator::authority();
         let first = fake_coordinator::agent_identity(&authority, "n1", &["127.0.0.1:1"]);
         first.save(&paths).expect("saved");
-        // What a crash in the middle of `save` leaves.
+        // Simulate a crash during `save`.
         let fresh = sibling(&paths.identity());
         files::write_atomic(&fresh.join("key.pem"), b"half", 0o600).expect("written");
         assert!(AgentIdentity::load(&paths).expect("readable").is_some());
-        first.save(&paths).expect("the rest is no obstacle");
-        // A key of another certificate.
+        first.save(&paths).expect("leftovers do not block a save");
+        // Replace the key with one that does not match the certificate.
         let other = fake_coordinator::agent_identity(&authority, "n2", &["127.0.0.1:1"]);
         let key = paths.identity().join("key.pem");
         files::write_atomic(&key, other.material.key_pem.as_bytes(), 0o600).expect("written");

@@ -10,25 +10,25 @@ use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{Order, OrderResult, Problem};
 pub use record::{Entry, State, path_of, read, unfinished, write_result};
-use record::{Found, find, missing, set_aside, unusable, write};
+use record::{Found, find, missing, quarantine, unusable, write};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// An acknowledged order is answered again for this long: a coordinator restored from a backup asks within days.
+/// How long an acknowledged result is kept for redelivery. A coordinator restored from a backup asks within days.
 const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Orders kept at most: forming a cluster takes a dozen a node.
+/// The most entries to keep. Forming a cluster takes about a dozen orders per node.
 const MAX_ENTRIES: usize = 512;
 
-/// What is held in memory of an entry: orders can be large, and the agent is to be small.
-struct Brief {
+/// The part of an entry that is kept in memory. Whole orders can be large.
+struct Summary {
     phase: Phase,
     at: i64,
     acknowledged: Option<i64>,
-    /// A sealed result cannot be told again: the coordinator has to ask again.
-    tellable: bool,
-    /// The disk refused the result; it is still told from here.
+    /// False for a sealed result, which cannot be resent. The coordinator must deliver that order again.
+    resendable: bool,
+    /// A result that could not be written to disk. It is sent from here instead.
     unsaved: Option<Box<OrderResult>>,
 }
 
@@ -41,20 +41,20 @@ enum Phase {
 
 pub struct Journal {
     folder: PathBuf,
-    index: BTreeMap<String, Brief>,
+    index: BTreeMap<String, Summary>,
 }
 
-/// What opening found: problems to report and the fence that the entries imply.
+/// An opened journal, with the problems to report and the fence that its entries imply.
 pub struct Opened {
     pub journal: Journal,
     pub fence: Fence,
     pub problems: Vec<Problem>,
 }
 
-impl Brief {
+impl Summary {
     fn of(entry: &Entry) -> Self {
         let sealed_result = entry.order.action.as_ref().map(|a| a.result_is_sealed());
-        Brief {
+        Summary {
             phase: match entry.state {
                 State::Accepted => Phase::Accepted,
                 State::Running { .. } => Phase::Running,
@@ -62,7 +62,7 @@ impl Brief {
             },
             at: entry.at,
             acknowledged: entry.acknowledged,
-            tellable: sealed_result == Some(false),
+            resendable: sealed_result == Some(false),
             unsaved: None,
         }
     }
@@ -84,17 +84,17 @@ impl Journal {
             .and_then(Iterator::collect::<Result<Vec<_>, _>>)
             .map_err(|error| unusable(&folder, &error.to_string()))?;
         for file in listing.iter().map(fs::DirEntry::path) {
-            opened.take_in(&file)?;
+            opened.load_file(&file)?;
         }
         opened.journal.prune()?;
         Ok(opened)
     }
 
     pub fn get(&mut self, id: &str) -> Result<Option<Entry>, Problem> {
-        let Some(brief) = self.index.get(id) else {
+        let Some(summary) = self.index.get(id) else {
             return Ok(None);
         };
-        let unsaved = brief.unsaved.clone();
+        let unsaved = summary.unsaved.clone();
         let file = path_of(&self.folder, id);
         match find(&file)? {
             Found::Entry(mut entry) => {
@@ -108,8 +108,8 @@ impl Journal {
                 Ok(None)
             }
             Found::Damaged(problem) => {
-                tracing::error!(%problem, "an order's record is set aside");
-                set_aside(&file)?;
+                tracing::error!(%problem, "quarantined a damaged journal entry");
+                quarantine(&file)?;
                 self.index.remove(id);
                 Ok(None)
             }
@@ -123,16 +123,16 @@ impl Journal {
         }
     }
 
-    /// On disk when this returns.
+    /// Records a new order. The entry is durable when this returns.
     pub fn accept(&mut self, order: Order, sealed: bool) -> Result<(), Problem> {
         self.prune()?;
         if self.index.len() >= MAX_ENTRIES && !self.index.contains_key(&order.id) {
             return Err(Problem::new(
                 "journal-full",
-                format!("{MAX_ENTRIES} orders wait to be acknowledged by the coordinator"),
+                format!("{MAX_ENTRIES} order results are waiting for the coordinator to acknowledge them"),
             )
             .at(self.folder.display().to_string())
-            .next("look at the coordinator's log for why it does not store results"));
+            .next("check the coordinator's log to see why it does not store results"));
         }
         let mut entry = Entry::new(order, State::Accepted);
         entry.sealed = sealed;
@@ -149,14 +149,14 @@ impl Journal {
         Ok(entry)
     }
 
-    /// Keeps the result in memory if the disk refuses it.
+    /// Records the result, or keeps it in memory if the write fails.
     pub fn finish(&mut self, result: OrderResult) -> Result<(), Problem> {
         let id = result.id.clone();
         let mut entry = self.get(&id)?.ok_or_else(|| missing(&id))?;
         if let State::Finished { result: known } = &entry.state
             && **known == result
         {
-            self.index.insert(id, Brief::of(&entry));
+            self.index.insert(id, Summary::of(&entry));
             return Ok(());
         }
         entry.state = State::Finished {
@@ -165,22 +165,21 @@ impl Journal {
         entry.acknowledged = None;
         let written = self.put(&entry);
         if written.is_err() {
-            self.hold(&entry, result);
+            self.keep_in_memory(&entry, result);
         }
         written
     }
 
-    fn hold(&mut self, entry: &Entry, result: OrderResult) {
-        let mut brief = Brief::of(entry);
-        brief.unsaved = Some(Box::new(result));
-        self.index.insert(entry.order.id.clone(), brief);
+    fn keep_in_memory(&mut self, entry: &Entry, result: OrderResult) {
+        let mut summary = Summary::of(entry);
+        summary.unsaved = Some(Box::new(result));
+        self.index.insert(entry.order.id.clone(), summary);
     }
 
     pub fn acknowledge(&mut self, id: &str) -> Result<(), Problem> {
-        let due = self
-            .index
-            .get(id)
-            .is_some_and(|brief| brief.phase == Phase::Finished && brief.acknowledged.is_none());
+        let due = self.index.get(id).is_some_and(|summary| {
+            summary.phase == Phase::Finished && summary.acknowledged.is_none()
+        });
         if !due {
             return Ok(());
         }
@@ -196,30 +195,31 @@ impl Journal {
         files::remove(&path_of(&self.folder, id))
     }
 
-    /// Accepted or running, oldest first.
+    /// Returns the IDs of accepted and running orders, oldest first.
     pub fn unfinished(&self) -> Vec<String> {
-        self.select(|brief| brief.phase != Phase::Finished)
+        self.select(|summary| summary.phase != Phase::Finished)
     }
 
-    /// Finished and to be told until the coordinator says that it has stored the result, oldest first.
+    /// Returns the IDs of results that must be resent until the coordinator acknowledges them, oldest first.
     pub fn unacknowledged(&self) -> Vec<String> {
-        self.select(|brief| {
-            brief.phase == Phase::Finished && brief.acknowledged.is_none() && brief.tellable
+        self.select(|summary| {
+            summary.phase == Phase::Finished && summary.acknowledged.is_none() && summary.resendable
         })
     }
 
-    fn select(&self, wanted: impl Fn(&Brief) -> bool) -> Vec<String> {
+    fn select(&self, wanted: impl Fn(&Summary) -> bool) -> Vec<String> {
         // ULIDs sort by time.
         self.index
             .iter()
-            .filter(|(_, brief)| wanted(brief))
+            .filter(|(_, summary)| wanted(summary))
             .map(|(id, _)| id.clone())
             .collect()
     }
 
     fn put(&mut self, entry: &Entry) -> Result<(), Problem> {
         write(&self.folder, entry)?;
-        self.index.insert(entry.order.id.clone(), Brief::of(entry));
+        self.index
+            .insert(entry.order.id.clone(), Summary::of(entry));
         Ok(())
     }
 
@@ -228,12 +228,12 @@ impl Journal {
         let mut done: Vec<(i64, String)> = self
             .index
             .iter()
-            .filter(|(_, brief)| brief.phase == Phase::Finished)
-            // A sealed result is never asked for again by id once its order is this old.
-            .filter_map(|(id, brief)| {
-                let since = brief
+            .filter(|(_, summary)| summary.phase == Phase::Finished)
+            // A sealed result ages from when its order was accepted. The coordinator never asks for one this old.
+            .filter_map(|(id, summary)| {
+                let since = summary
                     .acknowledged
-                    .or((!brief.tellable).then_some(brief.at))?;
+                    .or((!summary.resendable).then_some(summary.at))?;
                 Some((since, id.clone()))
             })
             .collect();
@@ -249,10 +249,10 @@ impl Journal {
 }
 
 impl Opened {
-    fn take_in(&mut self, file: &Path) -> Result<(), Problem> {
+    fn load_file(&mut self, file: &Path) -> Result<(), Problem> {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         if name.starts_with(".quorate-") {
-            return files::remove(file); // what a crash in the middle of a write leaves
+            return files::remove(file); // left by a crash during a write
         }
         if !name.ends_with(".json") {
             return Ok(());
@@ -260,14 +260,14 @@ impl Opened {
         match find(file)? {
             Found::Entry(entry) => {
                 self.fence.raise(&entry.order);
-                let brief = Brief::of(&entry);
-                self.journal.index.insert(entry.order.id, brief);
+                let summary = Summary::of(&entry);
+                self.journal.index.insert(entry.order.id, summary);
                 Ok(())
             }
             Found::Nothing => Ok(()),
             Found::Damaged(problem) => {
                 self.problems.push(problem);
-                set_aside(file)
+                quarantine(file)
             }
         }
     }

@@ -12,7 +12,7 @@ pub fn load(paths: &Paths) -> Result<Marks, Problem> {
         Some(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
             Problem::new(
                 "marks-unreadable",
-                format!("cannot parse the node's marks: {error}"),
+                format!("cannot parse the node's completion markers: {error}"),
             )
             .at(file.display().to_string())
             .next("remove the file; finished steps are then run again, which is safe")
@@ -20,9 +20,9 @@ pub fn load(paths: &Paths) -> Result<Marks, Problem> {
     }
 }
 
-/// Read, change, write durably; one after the other, as orders write side by side in the daemon and in a unit.
+/// Updates the markers durably. It takes a lock, because orders in the daemon and in a unit write concurrently.
 pub fn update(paths: &Paths, change: impl FnOnce(&mut Marks)) -> Result<(), Problem> {
-    let _alone = files::lock(&paths.state().join("marks.lock"))?;
+    let _lock = files::lock(&paths.state().join("marks.lock"))?;
     let mut marks = load(paths)?;
     change(&mut marks);
     let bytes = serde_json::to_vec_pretty(&marks)
@@ -30,7 +30,7 @@ pub fn update(paths: &Paths, change: impl FnOnce(&mut Marks)) -> Result<(), Prob
     files::write_atomic(&paths.marks(), &bytes, 0o600)
 }
 
-/// A member that is about to start with nothing has yet to be finished, also if it was a member before.
+/// Clears the `finished` marker. A node that starts with empty etcd data must be finished again, even if it was a member before.
 pub fn begins_anew(paths: &Paths) -> Result<(), Problem> {
     match load(paths)?.finished.is_empty() {
         true => Ok(()),
@@ -38,7 +38,7 @@ pub fn begins_anew(paths: &Paths) -> Result<(), Problem> {
     }
 }
 
-/// What was installed is still installed, and the load balancer is a role of its own.
+/// Clears the cluster's markers. Keeps those of preflight, installation and the load balancer, which outlast membership.
 pub fn forget_cluster(marks: &mut Marks) {
     *marks = Marks {
         preflight: std::mem::take(&mut marks.preflight),
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_was_a_member_before_is_to_be_finished_again() {
+    fn a_former_member_must_be_finished_again() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         begins_anew(&paths).unwrap();
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn what_several_write_at_once_is_all_there() {
+    fn concurrent_updates_are_not_lost() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         std::thread::scope(|scope| {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn forgets_the_cluster_and_keeps_what_is_installed() {
+    fn forgetting_the_cluster_keeps_the_installation_markers() {
         let mut marks = Marks {
             cluster_id: "c".to_owned(),
             preflight: "p".to_owned(),

@@ -1,6 +1,6 @@
 //! Validates order IDs.
 
-/// A ULID. Ids become file and unit names, so nothing else gets that far.
+/// Whether `id` has the form of a ULID. IDs become file and unit names, so nothing else is accepted.
 pub fn is_order_id(id: &str) -> bool {
     id.len() == 26
         && id

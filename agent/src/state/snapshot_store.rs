@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What is being written. Only one order at a time runs in a unit, so that one name is enough.
+/// The file that is being written. One name is enough, because only one queued order runs at a time.
 const PART: &str = "part";
 const ADDED: &str = "added-part";
 
@@ -17,7 +17,7 @@ pub struct Shelf {
     folder: PathBuf,
 }
 
-/// Of the cluster that this node belongs to, oldest first. What cannot be read is not there.
+/// Lists the cluster's snapshots on this node, oldest first. Unreadable snapshots are omitted.
 pub fn list(paths: &Paths, cluster: &str) -> Vec<SnapshotInfo> {
     if !is_cluster_id(cluster) {
         return Vec::new();
@@ -26,7 +26,7 @@ pub fn list(paths: &Paths, cluster: &str) -> Vec<SnapshotInfo> {
     Shelf { folder }.list()
 }
 
-/// A ULID in either case: it becomes the name of a folder.
+/// Whether `text` is a ULID in upper or lower case. A cluster ID becomes a directory name.
 pub fn is_cluster_id(text: &str) -> bool {
     is_order_id(&text.to_ascii_uppercase())
 }
@@ -39,17 +39,17 @@ impl Shelf {
         Ok(Shelf { folder })
     }
 
-    /// Where the next one is written.
+    /// The path to which the next snapshot is written.
     pub fn part(&self) -> PathBuf {
         self.folder.join(PART)
     }
 
-    /// Where one that is brought by hand is written, beside whatever an order does.
+    /// The path to which a manually imported snapshot is written, so that it cannot collide with a running order.
     pub fn added(&self) -> PathBuf {
         self.folder.join(ADDED)
     }
 
-    /// Puts what was written under its name.
+    /// Stores the snapshot that was written to [`Self::part`] under its ID.
     pub fn put(&self, info: SnapshotInfo) -> Result<SnapshotInfo, Problem> {
         self.put_from(&self.part(), info)
     }
@@ -57,15 +57,15 @@ impl Shelf {
     pub fn put_from(&self, part: &Path, mut info: SnapshotInfo) -> Result<SnapshotInfo, Problem> {
         let database = self.database(&info.id);
         info.place = database.display().to_string();
-        let described = serde_json::to_vec_pretty(&info)
+        let json = serde_json::to_vec_pretty(&info)
             .map_err(|error| Problem::new("snapshot-unwritable", error.to_string()))?;
-        files::write_atomic(&self.description(&info.id), &described, 0o600)?;
+        files::write_atomic(&self.metadata_file(&info.id), &json, 0o600)?;
         files::rename(part, &database)?;
         Ok(info)
     }
 
     pub fn get(&self, id: &str) -> Option<SnapshotInfo> {
-        let bytes = fs::read(self.description(id)).ok()?;
+        let bytes = fs::read(self.metadata_file(id)).ok()?;
         let info: SnapshotInfo = serde_json::from_slice(&bytes).ok()?;
         let size = fs::metadata(self.database(id)).ok()?.len();
         (info.id == id && info.bytes == size).then_some(info)
@@ -79,10 +79,10 @@ impl Shelf {
         found
     }
 
-    /// Removes all but the newest that are whole, and what a kill has left.
+    /// Keeps the newest `kept` complete snapshots, and removes all others and any partial files.
     pub fn prune(&self, kept: usize) -> Result<(), Problem> {
-        let whole = self.list();
-        let keep: BTreeSet<&str> = whole
+        let complete = self.list();
+        let keep: BTreeSet<&str> = complete
             .iter()
             .rev()
             .take(kept)
@@ -90,7 +90,7 @@ impl Shelf {
             .collect();
         for id in self.ids() {
             if !keep.contains(id.as_str()) {
-                files::remove(&self.description(&id))?;
+                files::remove(&self.metadata_file(&id))?;
                 files::remove(&self.database(&id))?;
             }
         }
@@ -112,7 +112,7 @@ impl Shelf {
         self.folder.join(format!("{id}.db"))
     }
 
-    fn description(&self, id: &str) -> PathBuf {
+    fn metadata_file(&self, id: &str) -> PathBuf {
         self.folder.join(format!("{id}.json"))
     }
 }
@@ -120,7 +120,7 @@ impl Shelf {
 pub fn unknown(id: &str) -> Problem {
     Problem::new("missing-snapshot", "this node has no such snapshot")
         .at(id.chars().take(80).collect::<String>())
-        .because("it was the oldest and made room for a newer one")
+        .because("it may have been pruned to make room for a newer snapshot")
         .next("quorate snapshot list")
 }
 
@@ -134,14 +134,14 @@ mod tests {
         format!("01JD{number:022}")
     }
 
-    fn put(shelf: &Shelf, number: u32) {
-        fs::write(shelf.part(), "content").unwrap();
+    fn put(store: &Shelf, number: u32) {
+        fs::write(store.part(), "content").unwrap();
         let info = SnapshotInfo {
             id: id(number),
             bytes: 7,
             ..SnapshotInfo::default()
         };
-        shelf.put(info).unwrap();
+        store.put(info).unwrap();
     }
 
     fn ids(paths: &Paths) -> Vec<String> {
@@ -150,29 +150,29 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_stay_and_what_a_kill_has_left_goes() {
+    fn pruning_keeps_the_newest_and_removes_partial_files() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         assert!(list(&paths, CLUSTER).is_empty() && list(&paths, "../x").is_empty());
-        let shelf = Shelf::open(&paths, CLUSTER).unwrap();
+        let store = Shelf::open(&paths, CLUSTER).unwrap();
         for number in [3, 1, 2] {
-            put(&shelf, number);
+            put(&store, number);
         }
         assert_eq!(ids(&paths), [id(1), id(2), id(3)]);
-        // Killed between the two effects of `put`, and of `prune`; cut short later.
+        // Simulate a kill during `put`, a kill during `prune`, and a file that was truncated later.
         fs::write(
-            shelf.description(&id(4)),
-            fs::read(shelf.description(&id(3))).unwrap(),
+            store.metadata_file(&id(4)),
+            fs::read(store.metadata_file(&id(3))).unwrap(),
         )
         .unwrap();
-        fs::write(shelf.database(&id(5)), "content").unwrap();
-        fs::write(shelf.database(&id(2)), "conte").unwrap();
-        fs::write(shelf.part(), "half").unwrap();
+        fs::write(store.database(&id(5)), "content").unwrap();
+        fs::write(store.database(&id(2)), "conte").unwrap();
+        fs::write(store.part(), "half").unwrap();
         assert_eq!(ids(&paths), [id(1), id(3)]);
-        shelf.prune(1).unwrap();
+        store.prune(1).unwrap();
         assert_eq!(ids(&paths), [id(3)]);
-        assert_eq!(fs::read_dir(&shelf.folder).unwrap().count(), 2);
-        shelf.prune(1).unwrap();
+        assert_eq!(fs::read_dir(&store.folder).unwrap().count(), 2);
+        store.prune(1).unwrap();
         assert_eq!(ids(&paths), [id(3)]);
     }
 }

@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// Digest -> path.
+/// Maps artifact digests to paths.
 pub struct Folder(BTreeMap<String, PathBuf>);
 
 impl Folder {

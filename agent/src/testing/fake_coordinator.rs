@@ -23,8 +23,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Longer than anything takes on a busy machine; a test that waits for it has failed.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than any step takes on a busy machine. A test that reaches this timeout has failed.
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 pub fn authority() -> Authority {
@@ -80,19 +80,19 @@ pub fn identity_for(
 }
 
 pub async fn soon<T>(what: &str, work: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, work).await {
+    match tokio::time::timeout(TEST_TIMEOUT, work).await {
         Ok(value) => value,
-        Err(_) => panic!("not in time: {what}"),
+        Err(_) => panic!("timed out waiting for {what}"),
     }
 }
 
-/// What the server answers besides sessions, which go to the test.
+/// Produces the chunks of an artifact download.
 pub type Fetch = Arc<dyn Fn(FetchArtifactRequest) -> Vec<Result<Vec<u8>, Status>> + Send + Sync>;
 
 pub struct Coordinator {
     pub endpoint: String,
     pub renewals: Arc<Mutex<Vec<String>>>,
-    pub enrolments: Arc<Mutex<Vec<(String, String)>>>,
+    pub enrollments: Arc<Mutex<Vec<(String, String)>>>,
     sessions: mpsc::Receiver<Session>,
     server: JoinHandle<()>,
 }
@@ -108,11 +108,11 @@ pub struct Session {
 pub struct Answers {
     pub fetch: Option<Fetch>,
     pub enroll: Option<Status>,
-    /// Enrolment without a client certificate instead of sessions with one.
-    pub enrolment: bool,
-    /// How many answers to enrolments are lost after they were given.
+    /// Serve enrollment, which needs no client certificate, instead of sessions.
+    pub enrollment: bool,
+    /// How many enrollment responses to drop after the request was received.
     pub lost: usize,
-    /// Answer sessions with this instead of taking them.
+    /// Reject sessions with these statuses, one per attempt.
     pub busy: Arc<Mutex<Vec<Status>>>,
     pub listen: Option<TcpListener>,
 }
@@ -136,20 +136,20 @@ impl Coordinator {
             key_pem: issued.key_pem,
             ca_bundle_pem: authority.cert_pem().to_owned(),
         };
-        let config = if answers.enrolment {
+        let config = if answers.enrollment {
             quorate_pki::enroll_server_config(&material)
         } else {
             quorate_pki::mutual_server_config(&material, None)
         };
         let (sender, sessions) = mpsc::channel(16);
         let renewals = Arc::new(Mutex::new(Vec::new()));
-        let enrolments = Arc::new(Mutex::new(Vec::new()));
+        let enrollments = Arc::new(Mutex::new(Vec::new()));
         let service = Arc::new(Service {
             authority: authority.clone(),
             answers: Mutex::new(answers),
             sessions: sender,
             renewals: renewals.clone(),
-            enrolments: enrolments.clone(),
+            enrollments: enrollments.clone(),
         });
         let incoming = accept(listener, config.expect("configuration"));
         let server = tokio::spawn(async move {
@@ -162,7 +162,7 @@ impl Coordinator {
         Coordinator {
             endpoint,
             renewals,
-            enrolments,
+            enrollments,
             sessions,
             server,
         }
@@ -207,8 +207,8 @@ impl Session {
         .await;
     }
 
-    /// An order to an agent that may have ended the session already.
-    pub async fn to_agent_ignored(&self, order: &Order) {
+    /// Delivers an order to an agent that may already have ended the session.
+    pub async fn try_deliver(&self, order: &Order) {
         let delivery = Delivery {
             order: Some(order.clone()),
             sealed: Vec::new(),
@@ -232,7 +232,7 @@ impl Session {
         .await;
     }
 
-    /// The next message that `pick` wants; others are skipped. `None`: the agent ended the stream.
+    /// Returns the next message that `pick` accepts and skips the others. Returns `None` if the agent ended the stream.
     pub async fn next<T>(&mut self, pick: impl Fn(FromAgent) -> Option<T>) -> Option<T> {
         let wanted = async {
             loop {
@@ -262,7 +262,7 @@ struct Service {
     answers: Mutex<Answers>,
     sessions: mpsc::Sender<Session>,
     renewals: Arc<Mutex<Vec<String>>>,
-    enrolments: Arc<Mutex<Vec<(String, String)>>>,
+    enrollments: Arc<Mutex<Vec<(String, String)>>>,
 }
 
 #[tonic::async_trait]
@@ -351,7 +351,7 @@ impl Enrollment for Service {
     ) -> Result<Response<EnrollResponse>, Status> {
         let request = request.into_inner();
         let csr = request.csr_pem.clone();
-        self.enrolments
+        self.enrollments
             .lock()
             .expect("lock")
             .push((request.token_secret.clone(), csr));

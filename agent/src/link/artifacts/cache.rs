@@ -9,10 +9,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// What a file system takes as a name.
+/// The longest file name, safely below the limit of file systems.
 const MAX_NAME: usize = 200;
 
-/// A SHA-256 that is fit to be a folder's name.
+/// A validated SHA-256 digest that is safe to use as a directory name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Digest(String);
 
@@ -22,24 +22,24 @@ impl Digest {
             Some(hex) if is_pin(text) => Ok(Digest(hex.to_owned())),
             Some(_) | None => Err(Problem::new(
                 "artifact-malformed",
-                "an artifact's digest is not sha256: and 64 hex digits",
+                "the artifact's digest is not sha256: followed by 64 hex digits",
             )),
         }
     }
 }
 
-pub struct Slot {
+pub struct CacheEntry {
     folder: PathBuf,
 }
 
-impl Slot {
+impl CacheEntry {
     pub fn open(cache: &Path, digest: &Digest) -> Result<Self, Problem> {
         let folder = cache.join(&digest.0);
         files::make_folder(&folder, 0o755)?;
-        Ok(Slot { folder })
+        Ok(CacheEntry { folder })
     }
 
-    /// Holds off every other fetch of this digest on this machine.
+    /// Excludes all other downloads of this digest on this machine.
     pub async fn lock(&self) -> Result<Flock<File>, Problem> {
         let path = self.folder.join("lock");
         let locked = tokio::task::spawn_blocking(move || {
@@ -49,10 +49,10 @@ impl Slot {
         .await
         .map_err(io::Error::other)
         .and_then(|locked| locked);
-        self.written(locked)
+        self.map_io_error(locked)
     }
 
-    /// A file under this name was checked before it got the name.
+    /// The file gets its final name only after its digest is verified, so checking the size is enough.
     pub fn is_complete(&self, size: u64) -> Result<bool, Problem> {
         match size_of(&self.data())? {
             Some(found) if size == 0 || found == size => Ok(true),
@@ -64,7 +64,7 @@ impl Slot {
         }
     }
 
-    /// What is there of it; a part that is too long is no part of it.
+    /// Returns the size of the partial download. Discards it if it is larger than the artifact.
     pub fn part_size(&self, size: u64) -> Result<u64, Problem> {
         let found = size_of(&self.part())?.unwrap_or(0);
         if size > 0 && found > size {
@@ -80,7 +80,7 @@ impl Slot {
             .append(true)
             .open(self.part())
             .await;
-        self.written(opened)
+        self.map_io_error(opened)
     }
 
     pub async fn digest_of_part(&self) -> Result<Digest, Problem> {
@@ -89,7 +89,7 @@ impl Slot {
             .await
             .map_err(io::Error::other)
             .and_then(|hashed| hashed);
-        self.written(hashed)
+        self.map_io_error(hashed)
     }
 
     pub fn discard_part(&self) -> Result<(), Problem> {
@@ -101,37 +101,37 @@ impl Slot {
             .and_then(|part| part.sync_all())
             .and_then(|()| fs::rename(self.part(), self.data()))
             .and_then(|()| File::open(&self.folder)?.sync_all());
-        self.written(moved)
+        self.map_io_error(moved)
     }
 
-    /// The checked file under the artifact's own name.
-    pub fn named(&self, name: &str) -> Result<PathBuf, Problem> {
+    /// Links the verified file under the artifact's name, and returns that path.
+    pub fn link_as(&self, name: &str) -> Result<PathBuf, Problem> {
         if !is_file_name(name) {
             return Err(Problem::new(
                 "artifact-malformed",
-                "an artifact's name is no plain file name",
+                "the artifact's name is not a plain file name",
             ));
         }
         let folder = self.folder.join("files");
         files::make_folder(&folder, 0o755)?;
         let file = folder.join(name);
         let same = match (fs::metadata(&file), fs::metadata(self.data())) {
-            (Ok(named), Ok(data)) => named.ino() == data.ino(),
+            (Ok(link), Ok(data)) => link.ino() == data.ino(),
             (Ok(_) | Err(_), _) => false,
         };
         if !same {
             files::remove(&file)?;
-            self.written(fs::hard_link(self.data(), &file))?;
+            self.map_io_error(fs::hard_link(self.data(), &file))?;
         }
         Ok(file)
     }
 
-    /// Errors of the disk by name.
-    pub fn written<T>(&self, result: io::Result<T>) -> Result<T, Problem> {
+    /// Converts an I/O error into a problem, with advice if the disk is full.
+    pub fn map_io_error<T>(&self, result: io::Result<T>) -> Result<T, Problem> {
         result.map_err(|error| {
             let problem = Problem::new(
                 "artifact-store",
-                format!("cannot keep an artifact: {error}"),
+                format!("cannot store the artifact: {error}"),
             )
             .at(self.folder.display().to_string());
             if matches!(
@@ -140,7 +140,7 @@ impl Slot {
             ) {
                 problem
                     .because("the disk is full")
-                    .next("free space on this node; the fetch then goes on where it stopped")
+                    .next("free space on this node; the download then resumes")
             } else {
                 problem
             }
@@ -168,14 +168,14 @@ fn size_of(path: &Path) -> Result<Option<u64>, Problem> {
 
 fn hash(path: &Path) -> io::Result<Digest> {
     let digest = match File::open(path) {
-        // An empty artifact: nothing came, so nothing was written.
+        // No file is written for an empty artifact.
         Err(error) if error.kind() == ErrorKind::NotFound => files::sha256(io::empty()),
         opened => files::sha256(opened?),
     };
     digest.map(Digest)
 }
 
-/// Letters, digits and what Debian's names need; no folder, nothing hidden, nothing that looks like an option.
+/// Allows letters, digits and the punctuation of Debian file names. Rejects paths, hidden files and names that look like options.
 fn is_file_name(name: &str) -> bool {
     let plain = |b: u8| {
         b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'+' | b'-' | b'~' | b':' | b'%')
@@ -229,13 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_named() {
+    fn a_full_disk_is_reported_as_the_cause() {
         let folder = tempfile::tempdir().expect("folder");
         let digest = Digest::parse(&format!("sha256:{}", "0a".repeat(32))).expect("digest");
-        let slot = Slot::open(folder.path(), &digest).expect("slot");
-        // The kernel's own answer of a full device.
+        let entry = CacheEntry::open(folder.path(), &digest).expect("entry");
+        // Get a real ENOSPC from the kernel.
         let full = fs::write("/dev/full", b"x");
-        let problem = slot.written(full).expect_err("written");
+        let problem = entry.map_io_error(full).expect_err("written");
         assert_eq!(problem.cause, "the disk is full");
     }
 }

@@ -7,15 +7,15 @@ use std::fs;
 use std::sync::{Arc, Mutex};
 use tonic::Status;
 
-type Asked = Arc<Mutex<Vec<u64>>>;
+type Offsets = Arc<Mutex<Vec<u64>>>;
 
-struct Place {
+struct Fixture {
     _folder: tempfile::TempDir,
     artifacts: FromCoordinator,
     coordinator: Coordinator,
 }
 
-async fn place(fetch: Fetch) -> Place {
+async fn fixture(fetch: Fetch) -> Fixture {
     let folder = tempfile::tempdir().expect("folder");
     let paths = Paths::under(folder.path());
     let authority = Arc::new(fake_coordinator::authority());
@@ -27,7 +27,7 @@ async fn place(fetch: Fetch) -> Place {
     fake_coordinator::agent_identity(&authority, "n1", &[&coordinator.endpoint])
         .save(&paths)
         .expect("saved");
-    Place {
+    Fixture {
         _folder: folder,
         artifacts: FromCoordinator::new(paths),
         coordinator,
@@ -51,16 +51,16 @@ fn chunks(content: &[u8]) -> Vec<Result<Vec<u8>, Status>> {
     content.chunks(50_000).map(|c| Ok(c.to_vec())).collect()
 }
 
-fn offset(request: &FetchArtifactRequest, asked: &Asked) -> usize {
-    asked.lock().expect("lock").push(request.offset);
+fn offset(request: &FetchArtifactRequest, offsets: &Offsets) -> usize {
+    offsets.lock().expect("lock").push(request.offset);
     usize::try_from(request.offset).expect("small")
 }
 
 #[tokio::test]
-async fn goes_on_where_it_broke_off() {
-    let asked = Asked::default();
-    let seen = asked.clone();
-    let place = place(Arc::new(move |request| {
+async fn an_interrupted_download_resumes() {
+    let offsets = Offsets::default();
+    let seen = offsets.clone();
+    let fixture = fixture(Arc::new(move |request| {
         let from = offset(&request, &seen);
         let mut answers = chunks(&content()[from..]);
         if from == 0 {
@@ -71,23 +71,23 @@ async fn goes_on_where_it_broke_off() {
     }))
     .await;
     let wanted = artifact(&content());
-    let file = soon("the artifact", place.artifacts.fetch(&wanted))
+    let file = soon("the artifact", fixture.artifacts.fetch(&wanted))
         .await
         .expect("fetched");
     assert_eq!(fs::read(&file).expect("read"), content());
     assert!(file.ends_with("files/tool_1.0_amd64.deb"));
-    assert_eq!(*asked.lock().expect("lock"), [0, 150_000]);
-    // From the cache.
-    place.artifacts.fetch(&wanted).await.expect("fetched");
-    assert_eq!(asked.lock().expect("lock").len(), 2);
-    place.coordinator.stop();
+    assert_eq!(*offsets.lock().expect("lock"), [0, 150_000]);
+    // The second fetch is served from the cache.
+    fixture.artifacts.fetch(&wanted).await.expect("fetched");
+    assert_eq!(offsets.lock().expect("lock").len(), 2);
+    fixture.coordinator.stop();
 }
 
 #[tokio::test]
-async fn a_wrong_digest_is_fetched_anew_once() {
-    let asked = Asked::default();
-    let seen = asked.clone();
-    let place = place(Arc::new(move |request| {
+async fn a_digest_mismatch_is_retried_once() {
+    let offsets = Offsets::default();
+    let seen = offsets.clone();
+    let fixture = fixture(Arc::new(move |request| {
         let from = offset(&request, &seen);
         let mut answer = content();
         if seen.lock().expect("lock").len() == 1 {
@@ -96,19 +96,23 @@ async fn a_wrong_digest_is_fetched_anew_once() {
         chunks(&answer[from..])
     }))
     .await;
-    let fetched = soon("the artifact", place.artifacts.fetch(&artifact(&content()))).await;
+    let fetched = soon(
+        "the artifact",
+        fixture.artifacts.fetch(&artifact(&content())),
+    )
+    .await;
     assert_eq!(
         fs::read(fetched.expect("fetched")).expect("read"),
         content()
     );
-    assert_eq!(*asked.lock().expect("lock"), [0, 0]);
+    assert_eq!(*offsets.lock().expect("lock"), [0, 0]);
 }
 
 #[tokio::test]
-async fn a_digest_that_stays_wrong_is_an_error_and_leaves_nothing() {
-    let asked = Asked::default();
-    let seen = asked.clone();
-    let place = place(Arc::new(move |request| {
+async fn a_repeated_digest_mismatch_fails_and_leaves_no_file() {
+    let offsets = Offsets::default();
+    let seen = offsets.clone();
+    let fixture = fixture(Arc::new(move |request| {
         let from = offset(&request, &seen);
         let mut answer = content();
         answer[7] ^= 1;
@@ -116,91 +120,91 @@ async fn a_digest_that_stays_wrong_is_an_error_and_leaves_nothing() {
     }))
     .await;
     let wanted = artifact(&content());
-    let problem = soon("the answer", place.artifacts.fetch(&wanted))
+    let problem = soon("the answer", fixture.artifacts.fetch(&wanted))
         .await
         .expect_err("fetched");
     assert_eq!(problem.code, "artifact-digest");
-    assert_eq!(asked.lock().expect("lock").len(), 2);
+    assert_eq!(offsets.lock().expect("lock").len(), 2);
     let hex = wanted.digest.trim_start_matches("sha256:");
-    let folder = place.artifacts.paths.artifacts().join(hex);
+    let folder = fixture.artifacts.paths.artifacts().join(hex);
     assert!(!folder.join("data").exists() && !folder.join("data.part").exists());
 }
 
 #[tokio::test]
-async fn more_than_promised_is_refused() {
-    let place = place(Arc::new(|_| {
+async fn data_beyond_the_declared_size_is_rejected() {
+    let fixture = fixture(Arc::new(|_| {
         let mut answers = chunks(&content());
         answers.push(Ok(vec![0; 10]));
         answers
     }))
     .await;
-    let fetched = soon("the answer", place.artifacts.fetch(&artifact(&content()))).await;
+    let fetched = soon("the answer", fixture.artifacts.fetch(&artifact(&content()))).await;
     assert_eq!(fetched.expect_err("fetched").code, "artifact-long");
 }
 
 #[tokio::test]
-async fn fetches_of_one_digest_share() {
-    let asked = Asked::default();
-    let seen = asked.clone();
-    let place = place(Arc::new(move |request| {
+async fn concurrent_fetches_share_one_download() {
+    let offsets = Offsets::default();
+    let seen = offsets.clone();
+    let fixture = fixture(Arc::new(move |request| {
         chunks(&content()[offset(&request, &seen)..])
     }))
     .await;
     let wanted = artifact(&content());
     let both = async {
         tokio::join!(
-            place.artifacts.fetch(&wanted),
-            place.artifacts.fetch(&wanted)
+            fixture.artifacts.fetch(&wanted),
+            fixture.artifacts.fetch(&wanted)
         )
     };
     let (one, other) = soon("both", both).await;
     assert_eq!(one.expect("fetched"), other.expect("fetched"));
-    assert_eq!(*asked.lock().expect("lock"), [0]);
+    assert_eq!(*offsets.lock().expect("lock"), [0]);
 }
 
 #[tokio::test]
-async fn what_the_coordinator_does_not_have_is_not_asked_for_again() {
-    let asked = Asked::default();
-    let seen = asked.clone();
-    let place = place(Arc::new(move |request| {
+async fn a_missing_artifact_is_not_retried() {
+    let offsets = Offsets::default();
+    let seen = offsets.clone();
+    let fixture = fixture(Arc::new(move |request| {
         offset(&request, &seen);
         vec![Err(Status::not_found("no such artifact"))]
     }))
     .await;
-    let fetched = soon("the answer", place.artifacts.fetch(&artifact(&content()))).await;
+    let fetched = soon("the answer", fixture.artifacts.fetch(&artifact(&content()))).await;
     assert!(
         fetched
             .expect_err("fetched")
             .what
             .contains("no such artifact")
     );
-    assert_eq!(asked.lock().expect("lock").len(), 1);
+    assert_eq!(offsets.lock().expect("lock").len(), 1);
 }
 
 #[tokio::test]
-async fn only_digests_and_plain_names_get_anywhere() {
-    let place = place(Arc::new(|_| chunks(&content()))).await;
+async fn malformed_digests_and_names_are_rejected() {
+    let fixture = fixture(Arc::new(|_| chunks(&content()))).await;
     let mut wrong_digest = artifact(&content());
     wrong_digest.digest = "sha256:../../../../etc".to_owned();
     let mut wrong_name = artifact(&content());
     wrong_name.name = "../../x".to_owned();
     for wrong in [wrong_digest, wrong_name] {
-        let problem = place.artifacts.fetch(&wrong).await.expect_err("fetched");
+        let problem = fixture.artifacts.fetch(&wrong).await.expect_err("fetched");
         assert_eq!(problem.code, "artifact-malformed");
     }
 }
 
 #[tokio::test]
-async fn waits_for_a_place_and_for_its_turn() {
+async fn retries_while_the_coordinator_has_too_many_downloads() {
     let refusals = Mutex::new(vec![Status::resource_exhausted("too many downloads")]);
-    let place = place(Arc::new(move |_| {
+    let fixture = fixture(Arc::new(move |_| {
         match refusals.lock().expect("lock").pop() {
             Some(refusal) => vec![Err(refusal)],
             None => [vec![Ok(Vec::new())], chunks(&content())].concat(),
         }
     }))
     .await;
-    let file = place
+    let file = fixture
         .artifacts
         .fetch(&artifact(&content()))
         .await

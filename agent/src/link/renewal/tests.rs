@@ -4,13 +4,13 @@ use super::*;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
 
 #[test]
-fn due_after_two_thirds_of_its_life() {
+fn renewal_is_due_after_two_thirds_of_the_lifetime() {
     let authority = fake_coordinator::authority();
     let hour = Duration::from_secs(3600);
     let identity = fake_coordinator::identity_for(&authority, "n1", &["a:1"], 3 * hour);
     let at = |after: Duration| step(&identity, 0.5, identity.not_before + after, None);
     assert_eq!(at(Duration::ZERO), Step::Wait(LONGEST_WAIT));
-    // The life may begin a little before the issue, so the point is taken from the certificate.
+    // The certificate may be backdated, so compute the due time from its validity period.
     let due = quorate_pki::renew_at(identity.not_before, identity.not_after, 0.5);
     let due = due.duration_since(identity.not_before).expect("later");
     assert_eq!(
@@ -25,12 +25,12 @@ fn due_after_two_thirds_of_its_life() {
 }
 
 #[tokio::test]
-async fn renews_with_a_new_key_and_has_the_link_dial_again() {
+async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
     let folder = tempfile::tempdir().expect("folder");
     let paths = Paths::under(folder.path());
     let authority = Arc::new(fake_coordinator::authority());
     let coordinator = Coordinator::start(authority.clone(), Answers::default()).await;
-    // So short that two thirds of it, counted from a beginning that lies back, are over.
+    // The certificate is backdated, so two thirds of this short lifetime have already passed.
     let old = fake_coordinator::identity_for(
         &authority,
         "n1",
@@ -63,7 +63,7 @@ async fn renews_with_a_new_key_and_has_the_link_dial_again() {
         material.load().cert_chain_pem,
         stored.material.cert_chain_pem
     );
-    // Announced endpoints are remembered beside it.
+    // Announced endpoints are stored with the new certificate.
     announce.send_replace(vec!["other:7443".to_owned()]);
     let kept = async {
         loop {

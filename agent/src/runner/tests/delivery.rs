@@ -1,4 +1,4 @@
-//! What a delivery leads to: once, again, sealed, or from the wrong coordinator.
+//! Tests redelivery, orders with secrets, and orders from a stale coordinator.
 
 use super::*;
 
@@ -12,7 +12,7 @@ async fn a_redelivery_returns_the_record_and_runs_nothing() {
     drop(session);
     let mut session = welcomed(&mut coordinator, 1).await;
     assert_eq!(session.hello.finished_unacknowledged, [id(1)]);
-    // Told again without being asked, as it was not acknowledged.
+    // The result is resent automatically, because it was not acknowledged.
     assert_eq!(session.done().await.result, first.result);
     session.deliver(&install(1, "now"), &[]).await;
     assert_eq!(session.done().await.result, first.result);
@@ -22,7 +22,7 @@ async fn a_redelivery_returns_the_record_and_runs_nothing() {
     session.acknowledge(&id(2)).await;
     session.deliver(&install(1, "now"), &[]).await;
     assert_eq!(session.done().await.result, first.result);
-    // Nor after a crash, and under a coordinator that was restarted.
+    // The order does not run again after an agent crash and a coordinator restart either.
     agent.kill().await;
     drop(session);
     let agent = node.start().await;
@@ -35,19 +35,19 @@ async fn a_redelivery_returns_the_record_and_runs_nothing() {
 }
 
 #[tokio::test]
-async fn a_result_is_told_until_it_is_acknowledged() {
+async fn a_result_is_resent_until_it_is_acknowledged() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
     session.deliver(&short(1), &[]).await;
     let first = session.done().await;
-    // Within the same session, as the coordinator may have failed to store it.
+    // The result is resent in the same session, because the coordinator may have failed to store it.
     assert_eq!(session.done().await.result, first.result);
     drop(session);
     let mut session = welcomed(&mut coordinator, 1).await;
     assert_eq!(session.done().await.result, first.result);
     session.acknowledge(&id(1)).await;
-    // One more may be under way; then the next session has none.
+    // One more copy may be in flight, but the next session has none.
     session.deliver(&short(2), &[]).await;
     while session.done().await.result.map(|r| r.id) != Some(id(2)) {}
     session.acknowledge(&id(2)).await;
@@ -70,7 +70,7 @@ async fn a_stale_coordinator_is_refused() {
     let mut stale = welcomed(&mut coordinator, 4).await;
     assert_eq!(stale.hello.highest_epoch, 5);
     // The agent ends the session before any order could come.
-    stale.to_agent_ignored(&short(1)).await;
+    stale.try_deliver(&short(1)).await;
     assert!(
         stale
             .next(|message| matches!(message, FromAgent::Accepted(_)).then_some(()))
@@ -78,20 +78,12 @@ async fn a_stale_coordinator_is_refused() {
             .is_none()
     );
     agent.kill().await;
-    // Nor after a restart.
+    // The fence survives a restart.
     let agent = node.start().await;
     let mut stale = welcomed(&mut coordinator, 4).await;
     assert!(stale.next(Some).await.is_none());
     let mut session = welcomed(&mut coordinator, 5).await;
-    session
-        .deliver(
-            &Order {
-                epoch: 4,
-                ..short(2)
-            },
-            &[],
-        )
-        .await;
+    session.deliver(&short_at_epoch(2, 4), &[]).await;
     let done = session.done().await;
     assert_eq!(
         (status(&done), code(&done)),
@@ -105,29 +97,17 @@ async fn a_stale_coordinator_is_refused() {
 
 #[tokio::test]
 async fn an_older_generation_is_refused() {
+    let at_generation = |number, generation| Order {
+        generation,
+        ..short(number)
+    };
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
-    session
-        .deliver(
-            &Order {
-                generation: 3,
-                ..short(1)
-            },
-            &[],
-        )
-        .await;
+    session.deliver(&at_generation(1, 3), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
     session.acknowledge(&id(1)).await;
-    session
-        .deliver(
-            &Order {
-                generation: 2,
-                ..short(2)
-            },
-            &[],
-        )
-        .await;
+    session.deliver(&at_generation(2, 2), &[]).await;
     let done = session.done().await;
     assert_eq!(
         (status(&done), code(&done)),
@@ -139,7 +119,7 @@ async fn an_older_generation_is_refused() {
 }
 
 #[tokio::test]
-async fn a_sealed_result_is_computed_anew_and_kept_nowhere() {
+async fn a_sealed_result_is_recomputed_and_never_stored() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
@@ -157,7 +137,7 @@ async fn a_sealed_result_is_computed_anew_and_kept_nowhere() {
 }
 
 #[tokio::test]
-async fn a_sealed_part_reaches_its_order_and_no_disk() {
+async fn secrets_reach_the_order_without_being_stored() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
@@ -169,12 +149,12 @@ async fn a_sealed_part_reaches_its_order_and_no_disk() {
     session.deliver(&join, &material.encode_to_vec()).await;
     let done = session.done().await;
     assert_eq!(done.result.expect("result").authority_pem, "very-secret");
-    assert!(!sealed::is_there(&node.paths(), &id(1)));
+    assert!(!sealed::exists(&node.paths(), &id(1)));
     let mut entry = journal::read(&node.paths(), &id(1))
         .expect("read")
         .expect("there");
     assert!(entry.sealed);
-    // The script gave the secret back on purpose; without that nothing of it is recorded.
+    // The script put the secret into the result on purpose. The rest of the entry must not contain it.
     entry.state = journal::State::Accepted;
     assert!(
         !serde_json::to_string(&entry)

@@ -1,4 +1,4 @@
-//! Log queries beside orders.
+//! Tests log queries and the advice that refers to logs.
 
 use super::*;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;

@@ -1,10 +1,10 @@
-//! How orders run: bounded, side by side, and across a crash.
+//! Tests timeouts, concurrency, cancellation and crash recovery of orders.
 
 use super::*;
 use quorate_proto::problem::ORDER_CANCELLED;
 
 #[tokio::test]
-async fn a_panic_and_a_hang_end_the_order_only() {
+async fn a_panic_or_timeout_fails_only_that_order() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
@@ -33,7 +33,7 @@ async fn a_panic_and_a_hang_end_the_order_only() {
 }
 
 #[tokio::test]
-async fn unit_orders_run_one_at_a_time_and_short_ones_beside() {
+async fn unit_orders_run_in_sequence_and_short_orders_concurrently() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
@@ -43,7 +43,7 @@ async fn unit_orders_run_one_at_a_time_and_short_ones_beside() {
     assert_eq!(session.done().await.result.expect("result").id, id(3));
     assert_eq!(node.script.runs(), 2);
     session.acknowledge(&id(3)).await;
-    // More than may wait are refused, and can be ordered again.
+    // Orders beyond the queue's capacity are refused, and can be delivered again.
     let limit = u32::try_from(UNIT_QUEUE).expect("small");
     for number in 0..limit + 1 {
         session.deliver(&install(100 + number, "now"), &[]).await;
@@ -62,24 +62,26 @@ async fn unit_orders_run_one_at_a_time_and_short_ones_beside() {
 }
 
 #[tokio::test]
-async fn what_a_crash_interrupted_is_taken_up_or_reported() {
+async fn orders_are_rerun_or_reported_as_interrupted_after_a_crash() {
     let (node, mut coordinator) = Node::new().await;
     let paths = node.paths();
-    let mut book = Journal::open(&paths).expect("journal").journal;
-    // A unit order that had started; one whose secrets are gone; a short one.
-    book.accept(install(1, "now"), false).expect("accepted");
-    book.accept(order(2, Action::JoinWorker(JoinWorker::default())), true)
+    let mut records = Journal::open(&paths).expect("journal").journal;
+    // Three orders had started: a unit order, an order whose secrets are lost, and a short order.
+    records.accept(install(1, "now"), false).expect("accepted");
+    records
+        .accept(order(2, Action::JoinWorker(JoinWorker::default())), true)
         .expect("accepted");
-    book.accept(short(3), false).expect("accepted");
+    records.accept(short(3), false).expect("accepted");
     for number in 1..=3 {
-        book.set_running(&id(number), "u").expect("running");
+        records.set_running(&id(number), "u").expect("running");
     }
-    book.accept(
-        order(4, Action::ExportJoinMaterial(ExportJoinMaterial::default())),
-        false,
-    )
-    .expect("accepted");
-    drop(book);
+    records
+        .accept(
+            order(4, Action::ExportJoinMaterial(ExportJoinMaterial::default())),
+            false,
+        )
+        .expect("accepted");
+    drop(records);
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
     let mut ends = std::collections::BTreeMap::new();

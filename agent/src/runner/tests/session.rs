@@ -1,4 +1,4 @@
-//! Sessions: from hello to goodbye, and from one to the next.
+//! Tests the lifecycle of a session, and reconnection.
 
 use super::*;
 use crate::host::boot_clock;
@@ -24,12 +24,12 @@ async fn a_session_from_hello_to_goodbye() {
         (status(&done), done.result.expect("result").id),
         (OrderStatus::Succeeded, id(1))
     );
-    // The first came at once; the second long before its time, as an order was done.
+    // The first report was sent immediately. The second comes early, because an order has finished.
     assert_eq!(report(&mut session).await, Some(2));
     agent.stop.cancel();
     assert_eq!(
         goodbye(&mut session).await,
-        Some("the agent stops".to_owned())
+        Some("the agent is stopping".to_owned())
     );
     drop(session);
     agent.stop().await;
@@ -64,15 +64,15 @@ async fn reports_on_the_endpoints_that_the_coordinator_watches() {
     agent.stop().await;
 }
 
-/// From when it was sent, not from when the answer came: the coordinator counts from between the two.
+/// The agent counts from the send time, because the coordinator counts from a moment between the send and the response.
 #[tokio::test]
-async fn an_answered_heartbeat_tells_until_when_the_node_was_heard() {
+async fn an_acknowledged_heartbeat_records_its_send_time() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
     let isolation = agent.runner.settings.isolation.clone();
     beat(&mut session).await;
-    let told = v1::Isolation {
+    let settings = v1::Isolation {
         fence_ms: 12_000,
         generation: 3,
         ..v1::Isolation::default()
@@ -80,7 +80,7 @@ async fn an_answered_heartbeat_tells_until_when_the_node_was_heard() {
     session
         .send(ToAgent::Pace(Pace {
             heartbeat_ms: 500,
-            isolation: Some(told),
+            isolation: Some(settings),
             ..Pace::default()
         }))
         .await;
@@ -104,12 +104,12 @@ async fn an_answered_heartbeat_tells_until_when_the_node_was_heard() {
     .await;
     assert!(at <= sent_before_ms, "{at} {sent_before_ms}");
     let file = node.paths().state().join("isolation.json");
-    assert!(file.exists(), "the duty outlives the agent");
+    assert!(file.exists(), "the isolation settings are stored on disk");
     agent.stop().await;
 }
 
 #[tokio::test]
-async fn a_result_names_the_first_report_that_can_tell_of_it() {
+async fn a_result_names_the_first_report_that_reflects_it() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
@@ -126,7 +126,7 @@ async fn a_result_names_the_first_report_that_can_tell_of_it() {
         }))
         .await;
     session.deliver(&short(1), &[]).await;
-    // One is on its way that would show what was before: it gives way to the next.
+    // An observation that started before the order finished is replaced by a fresh one.
     let done = session.done().await;
     assert!(done.report > 1);
     assert_eq!(report(&mut session).await, Some(done.report));
@@ -162,7 +162,7 @@ async fn an_order_outlives_its_session() {
 }
 
 #[tokio::test]
-async fn who_is_evicted_comes_back() {
+async fn reconnects_after_a_goodbye() {
     let (node, mut coordinator) = Node::new().await;
     let agent = node.start().await;
     let session = welcomed(&mut coordinator, 1).await;
@@ -176,7 +176,7 @@ async fn who_is_evicted_comes_back() {
 }
 
 #[tokio::test]
-async fn a_busy_coordinator_is_left_alone_for_as_long_as_it_asks() {
+async fn waits_as_long_as_a_busy_coordinator_requests() {
     let (mut node, first) = Node::new().await;
     first.stop();
     let mut status = tonic::Status::resource_exhausted("too many agents at once");
@@ -209,7 +209,7 @@ async fn a_busy_coordinator_is_left_alone_for_as_long_as_it_asks() {
 }
 
 #[tokio::test]
-async fn goes_to_the_next_endpoint() {
+async fn falls_back_to_the_next_endpoint() {
     let (mut node, mut coordinator) = Node::new().await;
     node.endpoints.insert(0, "127.0.0.1:1".to_owned());
     let agent = node.start().await;

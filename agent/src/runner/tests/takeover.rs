@@ -1,4 +1,4 @@
-//! A coordinator that was brought to another machine: how the agent finds it, and what becomes of the old one.
+//! Tests how the agent finds a coordinator that was restored on another machine, and how it treats the old one.
 
 use super::*;
 use quorate_proto::limits::EPOCH_TENURE_SHIFT;
@@ -30,15 +30,12 @@ async fn an_announced_address_is_dialled_when_the_first_is_gone() {
     let mut session = first.session().await;
     let announced = [other.endpoint.clone(), first.endpoint.clone()];
     welcome(&session, OLD, &announced.each_ref().map(String::as_str)).await;
-    let first_order = Order {
-        epoch: OLD,
-        ..short(1)
-    };
+    let first_order = short_at_epoch(1, OLD);
     session.deliver(&first_order, &[]).await;
     assert_eq!(accepted(&mut session).await, id(1));
     first.stop();
     drop(session);
-    // The result of the order goes where the coordinator is now.
+    // The result is sent to the coordinator's new address.
     let mut session = other.session().await;
     assert!(!session.hello.telling);
     welcome(&session, OLD + 1, &[]).await;
@@ -48,56 +45,40 @@ async fn an_announced_address_is_dialled_when_the_first_is_gone() {
 }
 
 #[tokio::test]
-async fn the_old_one_is_told_and_refused() {
+async fn the_old_coordinator_is_notified_and_refused() {
     let (mut node, mut old) = Node::new().await;
     let mut new = second(&node).await;
     let agent = node.start().await;
     let session = old.session().await;
     welcome(&session, OLD, &[]).await;
-    let first_order = Order {
-        epoch: OLD,
-        ..short(1)
-    };
+    let first_order = short_at_epoch(1, OLD);
     session.deliver(&first_order, &[]).await;
     let mut session = session;
     session.done().await;
     agent.kill().await;
-    // As `quorate-agent coordinator` leaves it.
+    // This is what `quorate-agent coordinator` does.
     node.endpoints.insert(0, new.endpoint.clone());
     let agent = node.start().await;
     let mut session = new.session().await;
     assert_eq!(session.hello.highest_epoch, OLD);
     welcome(&session, NEW, &[]).await;
-    // Order after order of the new one, while the old one hears of it.
-    session
-        .deliver(
-            &Order {
-                epoch: NEW,
-                ..short(2)
-            },
-            &[],
-        )
-        .await;
+    // The agent runs orders from the new coordinator while it notifies the old one.
+    session.deliver(&short_at_epoch(2, NEW), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
-    let told = old.session().await;
-    assert!(told.hello.telling);
-    assert_eq!(told.hello.highest_epoch, NEW);
-    assert_eq!(told.hello.epoch_proof, NEW.to_be_bytes());
-    told.goodbye("there is a newer coordinator").await;
-    drop(told);
+    let notification = old.session().await;
+    assert!(notification.hello.telling);
+    assert_eq!(notification.hello.highest_epoch, NEW);
+    assert_eq!(notification.hello.epoch_proof, NEW.to_be_bytes());
+    notification.goodbye("there is a newer coordinator").await;
+    drop(notification);
 
-    // Away for a while: the old one is tried, and gets no further than its welcome.
+    // While the new coordinator is down, the agent dials the old one and rejects its welcome.
     new.stop();
     drop(session);
     let mut stale = old.session().await;
     assert!(!stale.hello.telling);
     welcome(&stale, OLD + 100, &[]).await;
-    stale
-        .to_agent_ignored(&Order {
-            epoch: OLD + 100,
-            ..short(3)
-        })
-        .await;
+    stale.try_deliver(&short_at_epoch(3, OLD + 100)).await;
     let accepted = stale
         .next(|message| matches!(message, FromAgent::Accepted(_)).then_some(()))
         .await;
@@ -105,7 +86,7 @@ async fn the_old_one_is_told_and_refused() {
     assert!(agent.problems().contains(&"stale-coordinator".to_owned()));
     assert_eq!(node.script.runs(), 2);
     agent.kill().await;
-    // The proof outlives the agent.
+    // The proof survives a restart of the agent.
     let agent = node.start().await;
     let stale = old.session().await;
     assert_eq!(stale.hello.epoch_proof, NEW.to_be_bytes());

@@ -1,4 +1,4 @@
-//! The launcher over a pretended systemd, whose units are threads that run the real other side.
+//! Tests the launcher against a fake systemd whose units are tasks that run the real `execute`.
 
 use super::*;
 use crate::context::Outcome;
@@ -15,34 +15,35 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const ID: &str = "01JD0000000000000000000001";
 
-/// What the pretended unit does.
+/// What the fake unit does.
 #[derive(Clone, Copy, PartialEq)]
-enum How {
+enum Behavior {
     Works,
     /// Killed before it wrote a result.
     Dies,
     DoesNotStart,
 }
 
-struct Pretended {
-    how: How,
+struct FakeSystemd {
+    behavior: Behavior,
     executor: Arc<Executor>,
     active: Arc<AtomicBool>,
 }
 
 #[tonic::async_trait]
-impl Units for Pretended {
+impl Units for FakeSystemd {
     async fn start(&self, unit: &str, id: &str, _timeout: Duration) -> Result<(), Problem> {
         assert_eq!(unit, "u");
         assert!(is_order_id(id));
-        if self.how == How::DoesNotStart {
+        if self.behavior == Behavior::DoesNotStart {
             return Err(Problem::new("tool-failed", "no such bus"));
         }
         self.active.store(true, Ordering::SeqCst);
-        let (executor, active, how) = (self.executor.clone(), self.active.clone(), self.how);
+        let (executor, active, behavior) =
+            (self.executor.clone(), self.active.clone(), self.behavior);
         let id = id.to_owned();
         tokio::spawn(async move {
-            if how == How::Works {
+            if behavior == Behavior::Works {
                 execute(&executor, &id).await.expect("recorded");
             }
             active.store(false, Ordering::SeqCst);
@@ -59,7 +60,7 @@ impl Units for Pretended {
     }
 }
 
-struct Place {
+struct Fixture {
     _folder: tempfile::TempDir,
     paths: Paths,
     outbox: Arc<Outbox>,
@@ -67,7 +68,7 @@ struct Place {
     job: Job,
 }
 
-fn place() -> Place {
+fn fixture() -> Fixture {
     let folder = tempfile::tempdir().expect("folder");
     let paths = Paths::under(folder.path());
     let execute: Execute = Arc::new(|context| {
@@ -95,7 +96,7 @@ fn place() -> Place {
         execute,
         artifacts: Arc::new(Folder::of(&[])),
     });
-    Place {
+    Fixture {
         _folder: folder,
         paths,
         outbox: Arc::default(),
@@ -107,12 +108,12 @@ fn place() -> Place {
     }
 }
 
-impl Place {
-    fn launcher(&self, how: How) -> Unit<Pretended> {
+impl Fixture {
+    fn launcher(&self, behavior: Behavior) -> Unit<FakeSystemd> {
         Unit {
             paths: self.paths.clone(),
-            units: Pretended {
-                how,
+            units: FakeSystemd {
+                behavior,
                 executor: self.executor.clone(),
                 active: Arc::default(),
             },
@@ -140,108 +141,133 @@ fn status(ending: &Ending) -> Option<OrderStatus> {
 }
 
 #[tokio::test]
-async fn a_unit_tells_its_lines_and_its_result() {
-    let place = place();
-    let ending = soon("the end", place.launcher(How::Works).run(&place.job)).await;
+async fn a_unit_reports_its_progress_and_result() {
+    let fixture = fixture();
+    let ending = soon(
+        "the end",
+        fixture.launcher(Behavior::Works).run(&fixture.job),
+    )
+    .await;
     assert_eq!(status(&ending), Some(OrderStatus::Succeeded));
     let expected = [(1, "one".to_owned()), (2, "two".to_owned())];
-    assert_eq!(place.lines(), expected);
+    assert_eq!(fixture.lines(), expected);
 }
 
 #[tokio::test]
-async fn secrets_are_taken_once_and_recorded_nowhere() {
-    let place = place();
+async fn secrets_are_read_once_and_never_stored() {
+    let fixture = fixture();
     let material = JoinMaterial {
         token: "very-secret".to_owned(),
         ..JoinMaterial::default()
     };
     let bytes = prost::Message::encode_to_vec(&material);
-    sealed::put(&place.paths, ID, &bytes).expect("put");
-    let ending = soon("the end", place.launcher(How::Works).run(&place.job)).await;
+    sealed::put(&fixture.paths, ID, &bytes).expect("put");
+    let ending = soon(
+        "the end",
+        fixture.launcher(Behavior::Works).run(&fixture.job),
+    )
+    .await;
     let Ending::Finished(result, None) = ending else {
         panic!("no result");
     };
     assert_eq!(result.authority_pem, "11 bytes");
-    assert!(!sealed::is_there(&place.paths, ID));
-    let record = std::fs::read(path_of(&place.paths.journal(), ID)).expect("record");
+    assert!(!sealed::exists(&fixture.paths, ID));
+    let record = std::fs::read(path_of(&fixture.paths.journal(), ID)).expect("record");
     assert!(!String::from_utf8_lossy(&record).contains("very-secret"));
 }
 
 #[tokio::test]
 async fn a_unit_that_dies_is_noticed_with_its_cause() {
-    let mut place = place();
-    place.job.order.node = Some(NodeConfig {
+    let mut fixture = fixture();
+    fixture.job.order.node = Some(NodeConfig {
         name: "cp1".to_owned(),
         ..NodeConfig::default()
     });
-    let ending = soon("the end", place.launcher(How::Dies).run(&place.job)).await;
+    let ending = soon(
+        "the end",
+        fixture.launcher(Behavior::Dies).run(&fixture.job),
+    )
+    .await;
     let Ending::Lost(problem) = ending else {
         panic!("not lost");
     };
-    assert_eq!(problem.cause, "systemd says: oom-kill");
+    assert_eq!(
+        problem.cause,
+        "systemd reports the unit's result as oom-kill"
+    );
     assert_eq!(problem.next, "quorate logs cp1");
 }
 
 #[tokio::test]
 async fn a_unit_that_does_not_start_had_no_effect() {
-    let place = place();
-    let ending = soon("the end", place.launcher(How::DoesNotStart).run(&place.job)).await;
+    let fixture = fixture();
+    let ending = soon(
+        "the end",
+        fixture.launcher(Behavior::DoesNotStart).run(&fixture.job),
+    )
+    .await;
     assert!(matches!(ending, Ending::NotStarted(_)));
 }
 
 #[tokio::test]
-async fn an_agent_that_comes_back_sees_the_end_and_every_line() {
-    let place = place();
-    let launcher = place.launcher(How::Works);
+async fn a_restarted_agent_gets_the_result_and_all_progress() {
+    let fixture = fixture();
+    let launcher = fixture.launcher(Behavior::Works);
     launcher.units.active.store(true, Ordering::SeqCst);
-    // The unit goes on while nobody looks, and writes one line before the agent is back.
-    ToFile::create(&place.paths, ID)
+    // The unit keeps running while the agent is down, and writes one line before the agent restarts.
+    ToFile::create(&fixture.paths, ID)
         .expect("created")
         .line("before");
     let unit = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        execute(&place.executor, ID).await.expect("recorded");
+        execute(&fixture.executor, ID).await.expect("recorded");
     };
     let (ending, ()) = soon("the end", async {
-        tokio::join!(launcher.attach(&place.job), unit)
+        tokio::join!(launcher.attach(&fixture.job), unit)
     })
     .await;
     assert_eq!(status(&ending), Some(OrderStatus::Succeeded));
-    let lines: Vec<String> = place.lines().into_iter().map(|(_, line)| line).collect();
+    let lines: Vec<String> = fixture.lines().into_iter().map(|(_, line)| line).collect();
     assert_eq!(lines, ["before", "one", "two"]);
 }
 
 #[tokio::test]
-async fn a_result_written_before_the_agent_was_back_is_found() {
-    let place = place();
-    execute(&place.executor, ID).await.expect("recorded");
-    let ending = soon("the end", place.launcher(How::Works).attach(&place.job)).await;
+async fn a_result_written_while_the_agent_was_down_is_found() {
+    let fixture = fixture();
+    execute(&fixture.executor, ID).await.expect("recorded");
+    let ending = soon(
+        "the end",
+        fixture.launcher(Behavior::Works).attach(&fixture.job),
+    )
+    .await;
     assert_eq!(status(&ending), Some(OrderStatus::Succeeded));
 }
 
 #[tokio::test]
 async fn only_started_orders_are_executed() {
-    let place = place();
+    let fixture = fixture();
     assert_eq!(
-        execute(&place.executor, "01JD0000000000000000000009")
+        execute(&fixture.executor, "01JD0000000000000000000009")
             .await
             .expect_err("ran")
             .cause,
-        "it is not known"
+        "the order is not in the journal"
     );
     assert_eq!(
-        execute(&place.executor, "../marks")
+        execute(&fixture.executor, "../marks")
             .await
             .expect_err("ran")
             .code,
         "order-unknown"
     );
-    execute(&place.executor, ID).await.expect("the first time");
-    let again = execute(&place.executor, ID).await.expect_err("ran twice");
-    assert_eq!(again.cause, "it is finished");
-    let accepted = Entry::new(place.job.order.clone(), State::Accepted);
+    execute(&fixture.executor, ID)
+        .await
+        .expect("the first time");
+    let again = execute(&fixture.executor, ID).await.expect_err("ran twice");
+    assert_eq!(again.cause, "the order has already finished");
+    let accepted = Entry::new(fixture.job.order.clone(), State::Accepted);
     let bytes = serde_json::to_vec(&accepted).expect("bytes");
-    write_atomic(&path_of(&place.paths.journal(), ID), &bytes, 0o600).expect("written");
-    let early = execute(&place.executor, ID).await.expect_err("ran");
+    write_atomic(&path_of(&fixture.paths.journal(), ID), &bytes, 0o600).expect("written");
+    let early = execute(&fixture.executor, ID).await.expect_err("ran");
     assert_eq!(early.cause, "the agent has not started it");
 }

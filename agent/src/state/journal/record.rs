@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Damaged files kept for a look: one incident, not a history.
+/// The most damaged copies of one entry to keep for inspection.
 const MAX_DAMAGED: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     pub order: Order,
-    /// Came with a sealed part, which lies in memory only.
+    /// Whether the order came with secrets, which are kept only in memory.
     #[serde(default)]
     pub sealed: bool,
-    /// Starts so far.
+    /// How many times the order has been started.
     #[serde(default)]
     pub attempts: u32,
     pub state: State,
@@ -35,7 +35,7 @@ pub enum State {
     Finished { result: Box<OrderResult> },
 }
 
-/// A file that cannot be read now is not a damaged one.
+/// What a journal file contains. A failed read is an error instead, because it does not show that the file is damaged.
 #[derive(Debug)]
 pub(super) enum Found {
     Nothing,
@@ -60,7 +60,7 @@ pub fn path_of(folder: &Path, id: &str) -> PathBuf {
     folder.join(format!("{id}.json"))
 }
 
-/// For the executor, which has no journal of its own.
+/// Reads one entry without opening the journal. The executor uses this inside a unit.
 pub fn read(paths: &Paths, id: &str) -> Result<Option<Entry>, Problem> {
     if !is_order_id(id) {
         return Err(missing(id));
@@ -72,7 +72,7 @@ pub fn read(paths: &Paths, id: &str) -> Result<Option<Entry>, Problem> {
     }
 }
 
-/// For the executor: records the end of the order that it was started for.
+/// Records the result of the order that the executor was started for.
 pub fn write_result(paths: &Paths, entry: &Entry, result: OrderResult) -> Result<(), Problem> {
     let mut entry = entry.clone();
     entry.state = State::Finished {
@@ -81,7 +81,7 @@ pub fn write_result(paths: &Paths, entry: &Entry, result: OrderResult) -> Result
     write(&paths.journal(), &entry)
 }
 
-/// For the status of a daemon that may be running: changes nothing.
+/// Lists unfinished orders for `quorate-agent status`. It writes nothing, because the daemon may be running.
 pub fn unfinished(paths: &Paths) -> Result<Vec<String>, Problem> {
     let folder = paths.journal();
     let listing = match fs::read_dir(&folder) {
@@ -103,7 +103,7 @@ pub fn unfinished(paths: &Paths) -> Result<Vec<String>, Problem> {
 
 pub(super) fn write(folder: &Path, entry: &Entry) -> Result<(), Problem> {
     let bytes = serde_json::to_vec(entry)
-        .map_err(|error| unusable(folder, &format!("an order cannot be written: {error}")))?;
+        .map_err(|error| unusable(folder, &format!("cannot serialize the order: {error}")))?;
     files::write_atomic(&path_of(folder, &entry.order.id), &bytes, 0o600)
 }
 
@@ -114,36 +114,37 @@ pub(super) fn find(file: &Path) -> Result<Found, Problem> {
     let entry: Entry = match serde_json::from_slice(&bytes) {
         Ok(entry) => entry,
         Err(error) => {
-            let cause = format!("it cannot be parsed: {error}");
+            let cause = format!("cannot parse the file: {error}");
             return Ok(Found::Damaged(unusable(file, &cause)));
         }
     };
     let id = &entry.order.id;
     if !is_order_id(id) || file.file_stem().and_then(|stem| stem.to_str()) != Some(id) {
-        let cause = "it holds another order than its name says";
+        let cause = "the order ID in the file does not match the file name";
         return Ok(Found::Damaged(unusable(file, cause)));
     }
     Ok(Found::Entry(Box::new(entry)))
 }
 
-pub(super) fn set_aside(file: &Path) -> Result<(), Problem> {
+pub(super) fn quarantine(file: &Path) -> Result<(), Problem> {
     for number in 0..MAX_DAMAGED {
         let aside = file.with_extension(format!("damaged-{number}"));
         if !aside.exists() {
-            return fs::rename(file, &aside)
-                .map_err(|error| unusable(file, &format!("it cannot be set aside: {error}")));
+            return fs::rename(file, &aside).map_err(|error| {
+                unusable(file, &format!("cannot rename the damaged file: {error}"))
+            });
         }
     }
     files::remove(file)
 }
 
 pub(super) fn missing(id: &str) -> Problem {
-    Problem::new("order-unknown", "there is no record of this order").at(id)
+    Problem::new("order-unknown", "the order is not in the journal").at(id)
 }
 
-pub(super) fn unusable(place: &Path, cause: &str) -> Problem {
-    Problem::new("journal", "a record of orders cannot be used")
-        .at(place.display().to_string())
+pub(super) fn unusable(path: &Path, cause: &str) -> Problem {
+    Problem::new("journal", "cannot use the order journal")
+        .at(path.display().to_string())
         .because(cause)
         .next("none: the coordinator delivers the order again")
 }

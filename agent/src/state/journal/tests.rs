@@ -6,15 +6,15 @@ use quorate_proto::v1::{Check, ExportJoinMaterial, OrderStatus};
 
 const HOUR_MS: i64 = 3600 * 1000;
 
-struct Place {
+struct Fixture {
     _folder: tempfile::TempDir,
     paths: Paths,
 }
 
-fn place() -> Place {
+fn fixture() -> Fixture {
     let folder = tempfile::tempdir().expect("folder");
     let paths = Paths::under(folder.path());
-    Place {
+    Fixture {
         _folder: folder,
         paths,
     }
@@ -41,7 +41,7 @@ fn result(number: u32) -> OrderResult {
     }
 }
 
-impl Place {
+impl Fixture {
     fn open(&self) -> Opened {
         Journal::open(&self.paths).expect("opened")
     }
@@ -50,7 +50,7 @@ impl Place {
         path_of(&self.paths.journal(), &id(number))
     }
 
-    fn set_aside(&self) -> usize {
+    fn quarantined(&self) -> usize {
         let names = fs::read_dir(self.paths.journal()).expect("listing");
         names
             .flatten()
@@ -58,7 +58,7 @@ impl Place {
             .count()
     }
 
-    /// Finished and acknowledged this long ago.
+    /// Backdates the acknowledgement of an order by `hours`.
     fn aged(&self, number: u32, hours: i64) {
         let mut entry = read(&self.paths, &id(number))
             .expect("read")
@@ -70,8 +70,8 @@ impl Place {
 
 #[test]
 fn each_state_survives_a_restart() {
-    let place = place();
-    let mut journal = place.open().journal;
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     for number in 1..=4 {
         journal
             .accept(order(number), number == 2)
@@ -83,7 +83,7 @@ fn each_state_survives_a_restart() {
     }
     journal.acknowledge(&id(4)).expect("acknowledged");
 
-    let opened = place.open();
+    let opened = fixture.open();
     let mut journal = opened.journal;
     assert_eq!(opened.fence.epoch, 4);
     assert!(opened.problems.is_empty());
@@ -93,95 +93,95 @@ fn each_state_survives_a_restart() {
     assert_eq!((running.sealed, running.attempts), (true, 1));
     assert_eq!(journal.result(&id(4)), Some(result(4)));
     assert_eq!(journal.result(&id(1)), None);
-    assert_eq!(unfinished(&place.paths).expect("listed"), [id(1), id(2)]);
+    assert_eq!(unfinished(&fixture.paths).expect("listed"), [id(1), id(2)]);
 }
 
 #[test]
-fn what_the_executor_wrote_is_seen() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn a_result_written_by_the_executor_is_read() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     journal.accept(order(1), false).expect("accepted");
     let entry = journal.set_running(&id(1), "u").expect("running");
-    write_result(&place.paths, &entry, result(1)).expect("written");
+    write_result(&fixture.paths, &entry, result(1)).expect("written");
     journal.finish(result(1)).expect("the same result");
     assert_eq!(journal.unacknowledged(), [id(1)]);
-    let opened = place.open();
+    let opened = fixture.open();
     assert_eq!(opened.journal.unacknowledged(), [id(1)]);
 }
 
 #[test]
-fn damaged_files_are_set_aside_and_reported() {
+fn damaged_files_are_quarantined_and_reported() {
     for damage in [&b""[..], b"{", b"\0\0\0\0", b"{\"order\":{}}", b"[]"] {
-        let place = place();
-        let mut journal = place.open().journal;
+        let fixture = fixture();
+        let mut journal = fixture.open().journal;
         journal.accept(order(1), false).expect("accepted");
         journal.accept(order(2), false).expect("accepted");
-        fs::write(place.file(1), damage).expect("damaged");
-        let opened = place.open();
+        fs::write(fixture.file(1), damage).expect("damaged");
+        let opened = fixture.open();
         assert_eq!(opened.problems.len(), 1, "{damage:?}");
         assert_eq!(opened.journal.unfinished(), [id(2)]);
-        assert_eq!(place.set_aside(), 1);
-        assert!(!place.file(1).exists());
+        assert_eq!(fixture.quarantined(), 1);
+        assert!(!fixture.file(1).exists());
     }
 }
 
 #[test]
-fn a_file_damaged_later_is_no_longer_known() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn a_file_damaged_after_opening_is_quarantined() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     journal.accept(order(1), false).expect("accepted");
-    fs::write(place.file(1), b"{").expect("damaged");
+    fs::write(fixture.file(1), b"{").expect("damaged");
     assert_eq!(journal.get(&id(1)).expect("no failure"), None);
     assert!(journal.unfinished().is_empty());
-    assert_eq!(place.set_aside(), 1);
+    assert_eq!(fixture.quarantined(), 1);
     journal.accept(order(1), false).expect("accepted again");
     assert_eq!(journal.unfinished(), [id(1)]);
 }
 
 #[test]
-fn another_orders_content_is_not_believed() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn a_file_with_the_wrong_order_id_is_rejected() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     journal.accept(order(1), false).expect("accepted");
-    fs::rename(place.file(1), place.file(2)).expect("renamed");
-    let opened = place.open();
+    fs::rename(fixture.file(1), fixture.file(2)).expect("renamed");
+    let opened = fixture.open();
     assert_eq!(opened.problems.len(), 1);
     assert!(opened.journal.unfinished().is_empty());
 }
 
 #[test]
-fn a_write_that_was_cut_leaves_no_trace() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn an_interrupted_write_is_cleaned_up() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     journal.accept(order(1), false).expect("accepted");
-    let rest = place.paths.journal().join(".quorate-x1y2");
+    let rest = fixture.paths.journal().join(".quorate-x1y2");
     fs::write(&rest, b"{\"ord").expect("written");
-    let opened = place.open();
+    let opened = fixture.open();
     assert!(opened.problems.is_empty());
     assert_eq!(opened.journal.unfinished(), [id(1)]);
     assert!(!rest.exists());
 }
 
 #[test]
-fn kept_for_a_week_after_the_acknowledgement() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn results_are_kept_for_a_week_after_acknowledgement() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     for number in 1..=3 {
         journal.accept(order(number), false).expect("accepted");
         journal.finish(result(number)).expect("finished");
     }
-    place.aged(1, 7 * 24 + 1);
-    place.aged(2, 7 * 24 - 1);
-    let mut journal = place.open().journal;
+    fixture.aged(1, 7 * 24 + 1);
+    fixture.aged(2, 7 * 24 - 1);
+    let mut journal = fixture.open().journal;
     assert_eq!(journal.result(&id(1)), None);
     assert_eq!(journal.result(&id(2)), Some(result(2)));
     assert_eq!(journal.result(&id(3)), Some(result(3)));
 }
 
 #[test]
-fn bounded_and_never_at_the_cost_of_an_untold_result() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn a_full_journal_never_drops_an_unacknowledged_result() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     let limit = u32::try_from(MAX_ENTRIES).expect("small");
     for number in 1..=limit {
         journal.accept(order(number), false).expect("accepted");
@@ -196,52 +196,52 @@ fn bounded_and_never_at_the_cost_of_an_untold_result() {
 }
 
 #[test]
-fn a_sealed_result_is_not_told_again() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn a_sealed_result_is_not_resent() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     let mut export = order(1);
     export.action = Some(Action::ExportJoinMaterial(ExportJoinMaterial::default()));
     journal.accept(export, false).expect("accepted");
     journal.finish(result(1)).expect("finished");
     assert!(journal.unacknowledged().is_empty());
-    assert!(place.open().journal.unacknowledged().is_empty());
+    assert!(fixture.open().journal.unacknowledged().is_empty());
 }
 
 #[test]
-fn a_result_that_the_disk_refused_is_still_told_and_kept_later() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn a_result_that_could_not_be_written_is_sent_and_stored_later() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     journal.accept(order(1), false).expect("accepted");
     let mut finished = journal.get(&id(1)).expect("read").expect("there");
     finished.state = State::Finished {
         result: Box::new(result(1)),
     };
-    journal.hold(&finished, result(1));
-    assert_eq!(place.open().journal.unfinished(), [id(1)]);
+    journal.keep_in_memory(&finished, result(1));
+    assert_eq!(fixture.open().journal.unfinished(), [id(1)]);
     assert_eq!(journal.unacknowledged(), [id(1)]);
     assert_eq!(journal.result(&id(1)), Some(result(1)));
     journal.acknowledge(&id(1)).expect("now it is written");
-    assert_eq!(place.open().journal.result(&id(1)), Some(result(1)));
+    assert_eq!(fixture.open().journal.result(&id(1)), Some(result(1)));
 }
 
 #[test]
-fn what_cannot_be_read_now_is_not_damaged() {
-    let place = place();
-    let mut journal = place.open().journal;
+fn a_read_error_does_not_quarantine_the_file() {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
     journal.accept(order(1), false).expect("accepted");
-    // Reading fails, whoever runs the test, and says nothing of the record.
-    fs::rename(place.file(1), place.paths.state().join("kept")).expect("moved");
-    fs::create_dir(place.file(1)).expect("folder");
+    // A directory makes the read fail even for root, without damaging the entry.
+    fs::rename(fixture.file(1), fixture.paths.state().join("kept")).expect("moved");
+    fs::create_dir(fixture.file(1)).expect("folder");
     assert!(journal.get(&id(1)).is_err());
-    assert!(Journal::open(&place.paths).is_err());
-    fs::remove_dir(place.file(1)).expect("removed");
-    fs::rename(place.paths.state().join("kept"), place.file(1)).expect("back");
+    assert!(Journal::open(&fixture.paths).is_err());
+    fs::remove_dir(fixture.file(1)).expect("removed");
+    fs::rename(fixture.paths.state().join("kept"), fixture.file(1)).expect("back");
     assert!(journal.get(&id(1)).expect("read").is_some());
-    assert_eq!(place.set_aside(), 0);
+    assert_eq!(fixture.quarantined(), 0);
 }
 
 #[test]
-fn ids_that_are_no_ids_reach_no_file() {
-    let place = place();
-    assert!(read(&place.paths, "../../marks").is_err());
+fn invalid_ids_are_rejected() {
+    let fixture = fixture();
+    assert!(read(&fixture.paths, "../../marks").is_err());
 }

@@ -13,7 +13,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-/// tonic wants to know of a connection what it cannot ask of a foreign type.
+/// A wrapper that implements tonic's `Connected`, which cannot be implemented for a foreign type.
 pub struct Io(TlsStream<TcpStream>);
 
 impl Connected for Io {
