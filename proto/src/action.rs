@@ -115,9 +115,9 @@ mod tests {
     use super::*;
     use crate::v1::{Check, Install, Preflight, RestartKubeProxy, SetNodeEndpoint, TakeSnapshot};
 
-    /// The daemon may write to its own folder only, and a check measures the disk of etcd by writing to it.
+    /// The daemon may write only to its own directory, and a check measures etcd's disk by writing to it.
     #[test]
-    fn what_writes_elsewhere_runs_outside_of_the_daemon() {
+    fn orders_that_write_outside_the_state_directory_run_in_a_unit() {
         for action in [
             Action::Check(Check::default()),
             Action::Preflight(Preflight::default()),
@@ -128,9 +128,9 @@ mod tests {
         }
     }
 
-    /// The coordinator orders both of one node at the same time.
+    /// The coordinator sends both orders to one node at the same time.
     #[test]
-    fn kube_proxy_starts_anew_beside_what_changes_the_node() {
+    fn kube_proxy_restarts_concurrently_with_the_node_endpoint_change() {
         let files = Action::SetNodeEndpoint(SetNodeEndpoint::default());
         let pods = Action::RestartKubeProxy(RestartKubeProxy::default());
         assert!(files.runs_in_unit() && !pods.runs_in_unit());

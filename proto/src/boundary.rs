@@ -1,4 +1,4 @@
-//! What is read of strangers: join tokens and messages. And that no message with a secret can be printed with it.
+//! Fuzzes untrusted input (join tokens and messages), and tests that no message prints its secrets.
 
 use crate::fuzz;
 use crate::token::{Address, JoinToken, is_dns_name, is_pin, parse_endpoint};
@@ -51,12 +51,12 @@ proptest! {
     ) {
         for text in [text, format!("q1.{}", URL_SAFE_NO_PAD.encode(inside))] {
             match JoinToken::decode(&text) {
-                // What is taken can be passed on, and means the same then.
+                // An accepted token survives a round trip.
                 Ok(token) => prop_assert_eq!(JoinToken::decode(&token.encode().expect("valid")), Ok(token)),
                 Err(problem) => {
                     prop_assert!(!problem.what.is_empty());
-                    let told = format!("{problem} {problem:?}");
-                    prop_assert!(!told.contains(SECRET));
+                    let printed = format!("{problem} {problem:?}");
+                    prop_assert!(!printed.contains(SECRET));
                 }
             }
         }
@@ -110,7 +110,7 @@ fn delivery() -> CoordinatorMessage {
 }
 
 #[test]
-fn what_carries_a_secret_is_printed_without_it() {
+fn debug_output_omits_secrets() {
     let material = JoinMaterial {
         files: [("ca.key".to_owned(), SECRET.into())].into(),
         token: SECRET.to_owned(),
@@ -148,7 +148,7 @@ fn what_carries_a_secret_is_printed_without_it() {
     }
 }
 
-/// A field that sounds like a secret is in a message of `redacted`, or stands here with the reason why it is none.
+/// A field whose name suggests a secret must be in a message that `redacted` covers, or be listed here with a reason.
 #[test]
 fn a_new_secret_field_needs_redaction() {
     const REDACTED: [&str; 5] = [
@@ -163,7 +163,7 @@ fn a_new_secret_field_needs_redaction() {
         ("AptSource", "key_pem"),          // a public key
         ("ClusterObjects", "join_tokens"), // ids, without the secret halves
     ];
-    const TELLING: [&str; 6] = [
+    const SECRET_WORDS: [&str; 6] = [
         "secret",
         "token",
         "sealed",
@@ -175,13 +175,17 @@ fn a_new_secret_field_needs_redaction() {
     let mut found = Vec::new();
     for message in set.file.iter().flat_map(|file| &file.message_type) {
         for field in &message.field {
-            // Only what holds a value by itself; messages are looked at as such.
+            // Check only scalar fields. Nested messages are checked separately.
             let value = matches!(field.r#type(), Type::String | Type::Bytes);
-            let telling = TELLING.iter().any(|word| field.name().contains(word));
-            // A page's token is a place in a list.
+            let suspicious = SECRET_WORDS.iter().any(|word| field.name().contains(word));
+            // A page token is only a position in a list.
             let public = ["_id", "_unix", "page_token"];
             let public = public.iter().any(|it| field.name().ends_with(it));
-            if value && telling && !public && !NO_SECRET.contains(&(message.name(), field.name())) {
+            if value
+                && suspicious
+                && !public
+                && !NO_SECRET.contains(&(message.name(), field.name()))
+            {
                 assert!(
                     REDACTED.contains(&message.name()),
                     "{}.{} would be printed",

@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_overlap_when_one_holds_the_other() {
+    fn networks_overlap_if_one_contains_the_other() {
         for (one, other, expected) in [
             ("10.244.0.0/16", "10.244.3.0/24", true),
             ("10.244.0.0/16", "10.245.0.0/16", false),
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_name_what_is_no_block() {
+    fn a_list_error_names_the_invalid_entry() {
         assert_eq!(
             parse_list("10.244.0.0/16, fd00::/64").map(|list| list.len()),
             Ok(2)

@@ -1,14 +1,14 @@
-//! How messages become bytes: as tonic does it, with buffers that begin small. Tonic keeps two of 8 KiB for as long as a stream is open,
-//! which for ten thousand agents at rest is most of what they cost.
+//! tonic's protobuf codec with small initial buffers. By default tonic keeps two 8 KiB buffers for each open stream, which would be most of
+//! the memory that ten thousand idle agents cost.
 
 use prost::Message;
 use std::marker::PhantomData;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::ProstCodec;
 
-/// A heartbeat and its answer fit; a report makes room for itself.
+/// Large enough for a heartbeat and its response. The buffer grows for a report.
 const BUFFER: usize = 128;
-/// Bytes that are collected before they are handed on, as tonic has it.
+/// Bytes to buffer before yielding. This is tonic's default.
 const YIELD: usize = 32 * 1024;
 
 pub struct Lean<T, U>(PhantomData<(T, U)>);

@@ -1,12 +1,12 @@
-//! What the fuzzed parsers share: how many cases, and inputs that are nearly right. A few seconds' worth each, in every run;
-//! `PROPTEST_CASES=1000000 cargo test fuzz` for as long as one likes. The crates take this file in for their tests, by its path,
-//! so that what is built for people needs no proptest.
+//! Shared fuzzing support: the number of cases, and strategies for nearly valid input. Each test takes a few seconds by default; run
+//! `PROPTEST_CASES=1000000 cargo test fuzz` for more. Crates include this file by path in their tests, so that release builds do not depend
+//! on proptest.
 #![allow(dead_code)] // no crate uses all of it
 
 use proptest::prelude::*;
 use proptest::test_runner::Config;
 
-/// Of one parser in an everyday run: all of them together take seconds.
+/// Cases per parser in a normal run. All parsers together take seconds.
 const CASES: u32 = 1_000;
 
 pub fn config() -> Config {
@@ -14,13 +14,13 @@ pub fn config() -> Config {
     let asked = std::env::var_os("PROPTEST_CASES").is_some();
     Config {
         cases: if asked { default.cases } else { CASES },
-        // A case that fails is shown, and becomes a test of its own; nothing is written into the source tree.
+        // A failing case is printed and should become its own test. Nothing is written into the source tree.
         failure_persistence: None,
         ..default
     }
 }
 
-/// Text with what parsers stumble over: ends of lines, quotes, braces, other alphabets, nothing at all.
+/// Generates text that is hard for parsers: line endings, quotes, braces, non-Latin scripts and the empty string.
 pub fn text() -> impl Strategy<Value = String> {
     prop_oneof![
         "\\PC{0,40}",
@@ -29,7 +29,7 @@ pub fn text() -> impl Strategy<Value = String> {
     ]
 }
 
-/// One of the originals with some of its bytes changed, removed, repeated or put in.
+/// Generates one of the originals with some bytes changed, removed, repeated or inserted.
 pub fn damaged(originals: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     let edit = (any::<prop::sample::Index>(), any::<u8>(), 0..4_u8);
     let edits = prop::collection::vec(edit, 0..6);
@@ -54,7 +54,7 @@ pub fn damaged(originals: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-/// The same for text.
+/// Like [`damaged`], for text.
 pub fn damaged_text(originals: &[&str]) -> impl Strategy<Value = String> + use<> {
     let originals = originals.iter().map(|text| text.as_bytes().to_vec());
     damaged(originals.collect()).prop_map(|bytes| String::from_utf8_lossy(&bytes).into_owned())

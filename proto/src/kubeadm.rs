@@ -1,7 +1,7 @@
-//! The user's documents of kubeadm, which cross the wire as they were written. The coordinator refuses what is wrong with them before
-//! anything is touched, and the agent lays them over ours: by the same rules.
+//! The user's kubeadm documents, which are sent to the agent as written. The coordinator validates them before it changes anything, and the
+//! agent merges them over the generated documents. Both use the rules in this module.
 //!
-//! - [`documents`]: their kinds, and how they are read; [`ours`]: what we say in each of them; [`guard`]: what the user may not.
+//! [`documents`] parses them, [`ours`] generates the base documents, and [`guard`] lists the fields that the user may not change.
 
 pub mod documents;
 pub mod guard;
@@ -9,27 +9,27 @@ pub mod ours;
 
 use std::net::IpAddr;
 
-/// Where containerd listens, in the form kubeadm wants it.
+/// containerd's socket, in the form that kubeadm expects.
 pub const CRI_SOCKET: &str = "unix:///run/containerd/containerd.sock";
-/// The API server's port. The load balancer's backends, preflight and the endpoint's health check count on it.
+/// The API server's port. The load balancer's backends, preflight and the endpoint's health check depend on it.
 pub const API_PORT: u16 = 6443;
 
-/// Whether this image is the one that is wanted. Of one that is wanted without a tag every version will do.
+/// Whether `image` matches `wanted`. If `wanted` has no tag, any tag matches.
 pub fn is_image(image: &str, wanted: &str) -> bool {
     let is_tag = |rest: &str| rest.starts_with(':') && !rest.contains('/');
     let rest = image.strip_prefix(wanted);
     rest.is_some_and(|rest| rest.is_empty() || is_tag(rest))
 }
 
-/// Whether settings of containerd tell it of registries: of mirrors, or where these are described.
+/// Whether containerd settings configure registries, either as mirrors or through a configuration path.
 pub fn tells_registries(settings: &str) -> bool {
-    // A table of a plugin, whose name is in quotes.
+    // The registry table follows the plugin's name, which is quoted.
     ["\".registry", "'.registry"]
         .iter()
         .any(|table| settings.contains(table))
 }
 
-/// The first address of a range, which Kubernetes gives to its own service; of several ranges the first counts.
+/// Returns the address of the `kubernetes` Service, which is the first address of the first service subnet.
 pub fn first_service(ranges: &str) -> Option<IpAddr> {
     match crate::cidr::parse(ranges.split(',').next()?)?.network() {
         IpAddr::V4(four) => Some(IpAddr::V4(four.to_bits().checked_add(1)?.into())),
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_of_registries_are_found_in_both_generations() {
+    fn registry_settings_are_detected_for_containerd_1_and_2() {
         for (settings, tells) in [
             (
                 "[plugins.\"io.containerd.grpc.v1.cri\".registry.mirrors.\"docker.io\"]",
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_without_a_tag_may_have_any() {
+    fn an_image_without_a_tag_matches_any_tag() {
         for (image, wanted, is) in [
             (
                 "registry.k8s.io/etcd:3.5.24-0",
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn kubernetes_own_service() {
+    fn the_kubernetes_service_has_the_first_address() {
         for (ranges, expected) in [
             ("10.96.0.0/12", Some("10.96.0.1")),
             ("10.97.3.9/12", Some("10.96.0.1")),

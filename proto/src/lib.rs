@@ -1,10 +1,10 @@
-//! What crosses the wire between coordinator, agents and operators. Knows no policy and does no IO.
+//! The wire protocol between the coordinator, agents and operators. It contains no policy and does no I/O.
 //!
 //! - [`v1`]: messages and services of quorate, generated from `quorate/v1/*.proto`.
-//! - [`etcd`]: the part of etcd's API that is called.
-//! - [`action`]: properties of orders; [`codec`]: messages to bytes; [`kubeadm`]: what the user's documents may say; [`limits`]: bounds;
-//!   [`cidr`]: IP networks; [`debian`]: package versions and relations;
-//!   [`ports`]: what each role takes; [`problem`]: errors for people; [`redacted`]: how messages that carry secrets are printed: without them; [`token`]: the join token.
+//! - [`etcd`]: the part of etcd's API that quorate calls.
+//! - [`action`]: properties of orders; [`codec`]: message encoding; [`kubeadm`]: rules for the user's kubeadm documents;
+//!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
+//!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token.
 
 #[allow(clippy::all, clippy::unwrap_used)]
 pub mod v1 {

@@ -1,32 +1,32 @@
-//! Bounds of what crosses the wire. Both sides use the same numbers.
+//! Limits and intervals of the wire protocol, shared by both sides.
 
-/// What this version's agent knows to do. Grows with each order, and each condition of one, that an older agent would fail at or not
-/// keep: the coordinator then waits, and says whom to upgrade. 1: the hand-over of etcd's leadership, removals of what never started.
-/// 2: drills. 3: importing images on a node that is installed already, updates of kubeadm's ConfigMaps, cancellation of orders.
+/// The agent's protocol level. It increases with each order or condition that an older agent would reject or ignore. The coordinator then
+/// waits and names the nodes to upgrade. 1: etcd leadership transfer, removal of members that never started. 2: drills. 3: importing images
+/// on an installed node, updates of kubeadm's ConfigMaps, cancellation of orders.
 pub const PROTOCOL: u32 = 3;
-/// Largest message of the control stream and of an operator's call: a cluster file with its add-on manifests fits.
+/// The largest message in a session or an operator's call. A cluster file with its add-on manifests must fit.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
-/// An epoch's upper bits are the tenure: when the coordinator was last restored from a backup, 0 if never. The lower bits grow with
-/// each start. So what was restored later outranks what was not, however often that is started again.
+/// The upper bits of an epoch hold the time of the coordinator's last restore from a backup, or 0. The lower bits increase with each start.
+/// A coordinator that was restored later therefore always has the higher epoch, however often the old one restarts.
 pub const EPOCH_TENURE_SHIFT: u32 = 32;
-/// Largest enrolment message: a token and one certificate request.
+/// The largest enrollment message, which holds a token and one certificate signing request.
 pub const MAX_ENROLL_BYTES: usize = 16 * 1024;
-/// Bytes of one artifact chunk: large enough to fill a link, small enough to share a connection with orders.
+/// The size of an artifact chunk. It is large enough to saturate a link and small enough to share a connection with orders.
 pub const ARTIFACT_CHUNK_BYTES: usize = 256 * 1024;
-/// An agent says that it is alive this often.
+/// The interval between an agent's heartbeats.
 pub const HEARTBEAT_SECONDS: u32 = 15;
-/// Silence after which an agent counts as lost: three heartbeats.
+/// An agent counts as lost after three missed heartbeats.
 pub const LOST_AFTER_SECONDS: u64 = 45;
-/// How often an agent observes and reports at rest.
+/// The report interval of an idle agent.
 pub const REPORT_AT_REST_MS: u32 = 15_000;
-/// Members and load balancers: what somebody changes there by hand, or what has failed, is seen and mended that much later at most.
+/// The report interval of idle control planes, etcd members and load balancers. It bounds the time to detect a failure or drift.
 pub const WATCHED_AT_REST_MS: u32 = 5_000;
-/// And while an operation runs on its cluster: decisions wait for observations, so these bound the pace of a join.
+/// The report interval during an operation on the cluster. Decisions wait for reports, so this limits the speed of a join.
 pub const REPORT_AT_WORK_MS: u32 = 500;
-/// HTTP/2 keep-alive: a silent partition is noticed after interval plus timeout.
+/// With HTTP/2 keep-alive, a silent partition is detected after the interval plus the timeout.
 pub const KEEPALIVE_INTERVAL_SECONDS: u64 = 20;
 pub const KEEPALIVE_TIMEOUT_SECONDS: u64 = 10;
-/// Lines of progress that wait for a slow link; older ones are dropped.
+/// The most progress lines that may wait for a slow link. Older lines are dropped.
 pub const PROGRESS_QUEUE: usize = 256;
 /// The most lines that can be requested from the end of a log.
 pub const LOG_LINES: u32 = 5_000;

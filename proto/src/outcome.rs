@@ -1,8 +1,8 @@
-//! The result of an order as the logs of agent and coordinator state it.
+//! Formats the result of an order for the logs of the agent and the coordinator.
 
 use crate::v1::{OrderResult, OrderStatus, Problem};
 
-/// Characters of a reason in a log line.
+/// The longest reason in a log line, in characters.
 const MAX_REASON: usize = 600;
 
 impl OrderResult {

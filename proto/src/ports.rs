@@ -1,12 +1,12 @@
-//! Ports that a node's roles take on its machine. The coordinator keeps load balancers off them, the agent looks whether they are free.
+//! The ports that a node's roles use. The coordinator keeps load balancers off them, and the agent checks that they are free.
 
 use crate::v1::Distribution;
 use std::collections::BTreeMap;
 
-/// Port -> what listens there.
+/// Maps each port to the component that listens on it.
 pub type Ports = BTreeMap<u16, &'static str>;
 
-/// Of a member (a control plane, or a member of etcd) or a worker. Those of a load balancer stand in the cluster file.
+/// Returns the ports of a control plane or etcd member (`member`) and of a worker. Load balancer ports are in the cluster file.
 pub fn of(distribution: Distribution, member: bool, worker: bool) -> Ports {
     let kubernetes = distribution == Distribution::Kubeadm;
     let mut ports = Ports::new();

@@ -1,4 +1,4 @@
-//! Building and printing [`Problem`]: what, where, likely cause, next command.
+//! Builds and prints a [`Problem`]: what failed, where, the likely cause and the next step.
 
 use crate::v1::Problem;
 use std::fmt;
@@ -13,9 +13,9 @@ pub const MANIFESTS_REFUSED: &str = "manifests-refused";
 pub const DNS_UNAVAILABLE: &str = "dns-unavailable";
 /// The code for an order that was ended by `CancelOrder`.
 pub const ORDER_CANCELLED: &str = "order-cancelled";
-/// What the finding about DNS or kube-proxy says if the cluster does not have that component.
+/// The text of the DNS or kube-proxy finding if the cluster does not have that component.
 pub const NOT_INSTALLED: &str = "not installed";
-/// How a line of an order's progress begins if the user is to see it without `--verbose`.
+/// The prefix of a progress line that is shown even without `--verbose`.
 pub const WARNING: &str = "warning: ";
 
 impl Problem {

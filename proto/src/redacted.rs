@@ -1,4 +1,4 @@
-//! Messages that carry secrets are printed without them.
+//! `Debug` implementations that omit the secrets in messages.
 
 use crate::v1::snapshot_part::Part;
 use crate::v1::{

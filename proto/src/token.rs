@@ -1,5 +1,5 @@
-//! The join token: one string that carries everything a new node needs to find and trust its coordinator.
-//! `q1.` + base64url of a small JSON object. Made by the coordinator, read by the agent.
+//! A join token is one string with everything that a new node needs to find and trust its coordinator. It is `q1.` followed by a small JSON
+//! object in base64url. The coordinator creates it and the agent reads it.
 
 use crate::v1::{Endpoint, Problem};
 use base64::Engine;
@@ -9,13 +9,13 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use zeroize::Zeroizing;
 
-/// Says how the rest is read; a later form gets a prefix of its own.
+/// Identifies the format. A later format gets a different prefix.
 const PREFIX: &str = "q1.";
-/// Addresses of one coordinator: an address and a name on each of two networks.
+/// The most addresses of one coordinator: an IP address and a DNS name on each of two networks.
 pub const MAX_ADDRESSES: usize = 4;
-/// Longest token that is looked at: so many pairs of endpoints with full DNS names, and a node name, fit twice.
+/// The longest token to parse. It is twice the size of a token with all addresses as full-length DNS names and a node name.
 pub const MAX_TOKEN: usize = 8 * 1024;
-/// Longest id or secret; the coordinator makes far shorter ones.
+/// The longest ID or secret. The coordinator generates much shorter ones.
 const MAX_WORD: usize = 128;
 /// Shortest secret that could hold 128 bits in base64.
 const MIN_SECRET: usize = 22;
@@ -28,19 +28,19 @@ const SHA256_HEX: usize = 64;
 pub struct JoinToken {
     pub id: String,
     pub secret: Zeroizing<String>,
-    /// Of the authority that signs the coordinator's serving certificate: "sha256:<hex of its public key info>".
+    /// Pins the CA that signs the coordinator's serving certificate, as `sha256:<hex digest of its public key info>`.
     pub pin: String,
-    /// host:port of the enrolment service.
+    /// host:port of the enrollment service.
     pub enroll: String,
     /// host:port of the agents' service.
     pub session: String,
-    /// Where else the same coordinator is reached, in the order of preference.
+    /// Other addresses of the same coordinator, in order of preference.
     pub further: Vec<Address>,
-    /// The only node name that may use it; empty: any.
+    /// The only node name that may use the token. Empty allows any name.
     pub node: String,
 }
 
-/// One way to a coordinator: its two services, each as host:port.
+/// One address of a coordinator, with host:port for each of its two services.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Address {
@@ -75,7 +75,7 @@ struct Incoming {
 }
 
 impl JoinToken {
-    /// The string to paste. Refuses what [`JoinToken::decode`] would refuse.
+    /// Encodes the token as a string. Rejects any token that [`JoinToken::decode`] would reject.
     pub fn encode(&self) -> Result<String, Problem> {
         self.check()?;
         let json = serde_json::to_vec(&Outgoing {
@@ -88,7 +88,7 @@ impl JoinToken {
             node: &self.node,
         })
         .map(Zeroizing::new)
-        .map_err(|_| malformed("it cannot be written"))?;
+        .map_err(|_| malformed("it cannot be serialized"))?;
         Ok(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(&json)))
     }
 
@@ -103,10 +103,10 @@ impl JoinToken {
         let json = URL_SAFE_NO_PAD
             .decode(body)
             .map(Zeroizing::new)
-            .map_err(|_| malformed("a part of it is missing or changed"))?;
-        // The parser's own message may quote a value, and so the secret: it is not passed on.
+            .map_err(|_| malformed("it is truncated or corrupted"))?;
+        // The parser's message is dropped, because it could quote the secret.
         let incoming: Incoming = serde_json::from_slice(&json)
-            .map_err(|_| malformed("its fields are not as expected"))?;
+            .map_err(|_| malformed("it has missing, unknown or invalid fields"))?;
         let token = JoinToken {
             id: incoming.id,
             secret: Zeroizing::new(incoming.secret),
@@ -120,7 +120,7 @@ impl JoinToken {
         Ok(token)
     }
 
-    /// All of them, the preferred one first.
+    /// Returns all addresses in order of preference.
     pub fn addresses(&self) -> Vec<Address> {
         let first = Address {
             enroll: self.enroll.clone(),
@@ -133,16 +133,18 @@ impl JoinToken {
 
     fn check(&self) -> Result<(), Problem> {
         if !is_word(&self.id, 1) {
-            return Err(malformed("its id is not as expected"));
+            return Err(malformed("its ID is malformed"));
         }
         if !is_word(&self.secret, MIN_SECRET) {
-            return Err(malformed("its secret is not as expected"));
+            return Err(malformed("its secret is malformed"));
         }
         if !is_pin(&self.pin) {
-            return Err(malformed("its pin is not sha256: and 64 hex digits"));
+            return Err(malformed(
+                "its pin is not sha256: followed by 64 hex digits",
+            ));
         }
         if self.further.len() >= MAX_ADDRESSES {
-            return Err(malformed("it names too many addresses"));
+            return Err(malformed("it has too many addresses"));
         }
         for address in self.addresses() {
             parse_endpoint(&address.enroll)?;
@@ -164,9 +166,9 @@ impl fmt::Debug for JoinToken {
 /// Reads "host:port" with a DNS name, an IPv4 address or an IPv6 address in brackets.
 pub fn parse_endpoint(text: &str) -> Result<Endpoint, Problem> {
     let wrong = || {
-        Problem::new("endpoint-malformed", "this is no address of a coordinator")
+        Problem::new("endpoint-malformed", "invalid coordinator address")
             .at(text.chars().take(MAX_NAME + 8).collect::<String>())
-            .next("write it as host:port, an IPv6 address in brackets")
+            .next("use the form HOST:PORT, with an IPv6 address in brackets")
     };
     let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
     let port: u16 = port.parse().map_err(|_| wrong())?;
@@ -213,7 +215,7 @@ fn is_word(text: &str, at_least: usize) -> bool {
 }
 
 fn malformed(cause: &str) -> Problem {
-    Problem::new("token-malformed", "this is no join token")
+    Problem::new("token-malformed", "invalid join token")
         .because(cause)
         .next("copy the whole string that `quorate token create` printed")
 }
@@ -244,13 +246,13 @@ mod tests {
     }
 
     #[test]
-    fn comes_back_as_it_was() {
+    fn a_token_survives_a_round_trip() {
         let text = token().encode().expect("valid");
         assert_eq!(JoinToken::decode(&format!("  {text}\n")), Ok(token()));
     }
 
     #[test]
-    fn refuses_what_is_not_whole() {
+    fn rejects_truncated_and_corrupted_tokens() {
         let text = token().encode().expect("valid");
         for wrong in [
             "",
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_fields_out_of_form() {
+    fn rejects_malformed_fields() {
         type Change = fn(&mut JoinToken);
         let changes: [Change; 11] = [
             |t| t.id.clear(),
@@ -291,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_shows_in_no_error_and_no_debug() {
+    fn errors_and_debug_output_omit_the_secret() {
         assert!(!format!("{:?}", token()).contains(SECRET));
         let quoted = wrap(&format!(r#"{{"id":"x","secret":["{SECRET}"]}}"#));
         let extra = wrap(&format!(r#"{{"{SECRET}":1}}"#));
@@ -302,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints() {
+    fn parses_endpoints() {
         for (text, expected) in [
             ("10.0.0.1:7443", Some(("10.0.0.1", 7443))),
             ("[::1]:1", Some(("::1", 1))),

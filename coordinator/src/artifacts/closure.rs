@@ -1,5 +1,5 @@
-//! Which packages to send so that the wanted ones can be installed: they themselves and what they depend on, as far as
-//! it is among the artifacts. The rest has to be on the node already, which apt finds out there.
+//! Selects the packages to send to a node: the requested ones and those of their dependencies that are among the artifacts. Other
+//! dependencies must already be installed, which apt checks on the node.
 
 use super::suits;
 use quorate_proto::debian::relation::{self, Relation};
@@ -11,17 +11,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct Closure {
     /// One version of each package, by package name.
     pub debs: Vec<ArtifactRef>,
-    /// Wanted packages that no artifact holds, as they were asked for.
+    /// Requested packages that no artifact contains, as they were written in the request.
     pub missing: Vec<String>,
 }
 
-/// `wanted` are package names, "kubeadm", "kubeadm=1.33.13" (upstream's version) or "kubeadm=1.33.13-1.1". `architecture` is Debian's or the kernel's name of
-/// it; empty takes any. Of several versions the newest one that fits is taken.
+/// Each entry of `wanted` is "kubeadm", "kubeadm=1.33.13" (upstream version) or "kubeadm=1.33.13-1.1". `architecture` is the Debian or
+/// kernel name, and empty matches any. The newest matching version is chosen.
 pub fn closure(wanted: &[String], available: &[ArtifactRef], architecture: &str) -> Closure {
     let pool = Pool::new(available, architecture);
     let mut chosen: BTreeMap<&str, &ArtifactRef> = BTreeMap::new();
     let mut missing = Vec::new();
-    // All wanted ones first: a version that was asked for wins over the newest that a dependency would take.
+    // Choose the requested packages first, so that a requested version wins over the newest version that a dependency would select.
     for text in wanted {
         match pool.wanted(text) {
             Some(deb) => {
@@ -63,7 +63,7 @@ impl<'a> Pool<'a> {
         let usable =
             |deb: &&ArtifactRef| deb.kind() == ArtifactKind::Deb && suits(deb, architecture);
         let mut debs: Vec<_> = available.iter().filter(usable).collect();
-        // The highest version first; of equal ones, the one that was added last.
+        // Sort by descending version. Among equal versions, the most recently added comes first.
         debs.sort_by(|a, b| {
             version::compare(&b.version, &a.version)
                 .then_with(|| (b.sequence, &a.digest).cmp(&(a.sequence, &b.digest)))
@@ -88,7 +88,7 @@ impl<'a> Pool<'a> {
         named.or_else(|| self.debs.iter().copied().find(provides))
     }
 
-    /// A package of that name before one that only provides it.
+    /// Prefers a package with that name to one that only provides it.
     fn best(&self, wanted: &Relation) -> Option<&'a ArtifactRef> {
         let fitting: Vec<_> = self
             .debs
@@ -105,7 +105,7 @@ fn fits(wanted: &Relation, deb: &ArtifactRef) -> bool {
     wanted.is_satisfied_by(&deb.package, &deb.version, &deb.provides)
 }
 
-/// Packages that are there in more than one version, with the versions, newest first: worth a warning.
+/// Returns the packages that exist in more than one version, for a warning. Versions are listed newest first.
 pub fn several_versions(available: &[ArtifactRef]) -> Vec<(String, Vec<String>)> {
     let mut versions: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for deb in available
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table() {
+    fn selects_requested_packages_and_their_dependencies() {
         let pool = [
             deb("kubeadm", "1.33.13-1.1", "cri-tools (>= 1.30.0)", ""),
             deb("kubeadm", "1.34.1-1.1", "cri-tools (>= 1.30.0)", ""),

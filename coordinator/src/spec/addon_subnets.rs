@@ -1,5 +1,5 @@
-//! Pod subnets that network add-ons carry in their manifests. With one that differs from the cluster's, pods get no network, or addresses
-//! that kube-proxy does not treat as pods' (pure).
+//! Warns if a network add-on's manifest has a pod subnet that differs from the cluster's. Pods would then get no network, or get addresses
+//! that kube-proxy treats as external.
 
 use super::subnets;
 use quorate_proto::v1::Manifest;
@@ -11,7 +11,7 @@ const VARIABLES: [&str; 3] = [
     "CALICO_IPV6POOL_CIDR",
     "IPALLOC_RANGE",
 ];
-/// A document without one of these words is not parsed: CRDs make up megabytes of a manifest.
+/// Only documents that contain one of these words are parsed, because CRDs can make up megabytes of a manifest.
 const HINTS: [&str; 6] = [
     "net-conf.json",
     "ipPools",
@@ -105,7 +105,7 @@ mod tests {
     const CILIUM: &str = "kind: ConfigMap\ndata: {cluster-pool-ipv4-cidr: 10.0.0.0/8}\n";
 
     #[test]
-    fn a_different_subnet_is_named_with_the_clusters() {
+    fn a_warning_names_both_subnets() {
         let windows = FLANNEL.replace('\n', "\r\n");
         for (yaml, pod_subnet, named) in [
             (FLANNEL, "10.244.0.0/16", None),

@@ -1,4 +1,4 @@
-//! The networks of pods and services: their defaults, and which families of addresses go together.
+//! The pod and service subnets: their defaults, allowed sizes and compatible address families.
 
 use super::file;
 use quorate_proto::cidr;
@@ -6,11 +6,11 @@ use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-/// Of IPv4 and of IPv6; room for 256 nodes in both.
+/// The defaults for IPv4 and IPv6. Both have room for 256 nodes.
 const PODS: [&str; 2] = ["10.244.0.0/16", "fd00:10:244::/56"];
 const SERVICES: [&str; 2] = ["10.96.0.0/12", "fd00:10:96::/112"];
-/// Arguments of kube-controller-manager that decide otherwise on the nodes' parts of the pods' subnet.
-const PARTS: [&str; 2] = ["node-cidr-mask-size", "allocate-node-cidrs"];
+/// kube-controller-manager arguments that change how the pod subnet is divided among nodes.
+const NODE_CIDR_ARGUMENTS: [&str; 2] = ["node-cidr-mask-size", "allocate-node-cidrs"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Family {
@@ -26,7 +26,7 @@ impl Family {
         }
     }
 
-    /// Bits of an address.
+    /// The length of an address in bits.
     fn width(self) -> u8 {
         match self {
             Family::V4 => 32,
@@ -34,12 +34,12 @@ impl Family {
         }
     }
 
-    /// Prefixes that kubeadm takes for services: ten addresses are Kubernetes' own, and it keeps count of all.
+    /// The service prefix lengths that kubeadm accepts. Kubernetes reserves ten addresses, and tracks every address in the subnet.
     fn of_services(self) -> RangeInclusive<u8> {
         self.width() - 20..=self.width() - 4
     }
 
-    /// And for pods: room for one node's part, and for 65536 at most.
+    /// The pod prefix lengths that kubeadm accepts. The subnet must have room for 1 to 65536 nodes.
     fn of_pods(self) -> RangeInclusive<u8> {
         let part = match self {
             Family::V4 => 24,
@@ -65,61 +65,66 @@ pub struct Subnets {
 }
 
 impl Subnets {
-    /// Defaults are of the family of the control planes' addresses.
-    pub fn new(wish: &file::Kubernetes, control_planes: &[IpAddr]) -> Self {
+    /// Unset subnets get the defaults for the address family of the control planes.
+    pub fn new(spec: &file::Kubernetes, control_planes: &[IpAddr]) -> Self {
         let at = usize::from(control_planes.first().is_some_and(IpAddr::is_ipv6));
         let or = |given: &Option<String>, defaults: [&str; 2]| {
             given.clone().unwrap_or_else(|| defaults[at].to_owned())
         };
         Subnets {
-            pods: or(&wish.pod_subnet, PODS),
-            services: or(&wish.service_subnet, SERVICES),
+            pods: or(&spec.pod_subnet, PODS),
+            services: or(&spec.service_subnet, SERVICES),
         }
     }
 
-    /// The field, and what of it does not go with the rest.
+    /// Returns the field whose address family conflicts with the others, and a message.
     pub fn mismatch(&self, control_planes: &[IpAddr]) -> Option<(&'static str, String)> {
         let (pods, services) = (families(&self.pods)?, families(&self.services)?);
         let first = *services.first()?;
         let other = control_planes.iter().find(|it| Family::of(**it) != first);
         if let Some(address) = other {
             let what = format!(
-                "its first subnet is {first}, and a control plane has the address {address}: kube-apiserver takes one family for both"
+                "the first subnet is {first}, but a control plane has the address {address}; kube-apiserver requires the same family for both"
             );
             return Some(("kubernetes.serviceSubnet", what));
         }
         (!pods.contains(&first)).then(|| {
-            let what =
-                format!("no subnet of it is {first}, as services are: they would reach no pod");
+            let what = format!(
+                "there is no {first} pod subnet, so {first} Services could not reach any pod"
+            );
             ("kubernetes.podSubnet", what)
         })
     }
 
-    /// The field with a subnet of a size that kubeadm refuses, which it would do once all machines are installed. `documents`: the user's
-    /// for kubeadm.
+    /// Returns the field whose subnet size kubeadm would reject, and a message. kubeadm itself would fail only after all machines are
+    /// installed. `documents` are the user's kubeadm documents.
     pub fn odd_size(&self, documents: &[String]) -> Option<(&'static str, String)> {
         if let Some(what) = outside(&self.services, Family::of_services) {
             return Some(("kubernetes.serviceSubnet", what));
         }
-        let says = |text: &String| PARTS.iter().any(|argument| text.contains(argument));
-        if documents.iter().any(says) {
+        let overrides = |text: &String| {
+            NODE_CIDR_ARGUMENTS
+                .iter()
+                .any(|argument| text.contains(argument))
+        };
+        if documents.iter().any(overrides) {
             return None;
         }
         outside(&self.pods, Family::of_pods).map(|what| ("kubernetes.podSubnet", what))
     }
 }
 
-/// What is wrong with the first subnet whose prefix is none of these.
+/// Describes the first subnet whose prefix length is outside the allowed range.
 fn outside(text: &str, prefixes: fn(Family) -> RangeInclusive<u8>) -> Option<String> {
-    let odd = |(family, prefix): &(Family, u8)| !prefixes(*family).contains(prefix);
-    let (family, prefix) = subnets(text)?.into_iter().find(odd)?;
+    let invalid = |(family, prefix): &(Family, u8)| !prefixes(*family).contains(prefix);
+    let (family, prefix) = subnets(text)?.into_iter().find(invalid)?;
     let (from, to) = prefixes(family).into_inner();
     Some(format!(
-        "an {family} subnet of /{prefix}: kubeadm takes /{from} to /{to} here"
+        "the {family} subnet has prefix length /{prefix}, but kubeadm requires /{from} to /{to}"
     ))
 }
 
-/// One subnet, or one of each family.
+/// Whether `text` is one subnet, or one subnet of each family.
 pub fn is_subnets(text: &str) -> bool {
     families(text).is_some()
 }
@@ -155,7 +160,7 @@ fn families(text: &str) -> Option<Vec<Family>> {
     Some(subnets.map(|(family, _)| family).collect())
 }
 
-/// With their prefixes.
+/// Returns the family and prefix length of each subnet.
 fn subnets(text: &str) -> Option<Vec<(Family, u8)>> {
     let subnet = |text: &str| {
         let subnet = cidr::parse(text)?;
@@ -175,7 +180,7 @@ fn subnets(text: &str) -> Option<Vec<(Family, u8)>> {
 mod tests {
     use super::*;
 
-    fn wish(pods: &str, services: &str) -> file::Kubernetes {
+    fn spec(pods: &str, services: &str) -> file::Kubernetes {
         let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         file::Kubernetes {
             pod_subnet: given(pods),
@@ -185,10 +190,10 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_of_the_nodes_family() {
+    fn defaults_match_the_address_family_of_the_nodes() {
         for (address, at) in [("10.0.0.1", 0), ("fd77::1", 1)] {
             let nodes = [address.parse().unwrap()];
-            let subnets = Subnets::new(&wish("", ""), &nodes);
+            let subnets = Subnets::new(&spec("", ""), &nodes);
             let expected = (PODS[at], SERVICES[at]);
             assert_eq!((&*subnets.pods, &*subnets.services), expected);
             assert_eq!(subnets.mismatch(&nodes), None, "{address}");
@@ -197,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_kubeadm_refuses() {
+    fn rejects_sizes_that_kubeadm_rejects() {
         let (services, pods) = ("kubernetes.serviceSubnet", "kubernetes.podSubnet");
         let own =
             "controllerManager: {extraArgs: [{name: node-cidr-mask-size-ipv6, value: '120'}]}";
@@ -219,14 +224,14 @@ mod tests {
                 Some(pods),
             ),
         ] {
-            let found = Subnets::new(&wish(subnets.0, subnets.1), &[]);
+            let found = Subnets::new(&spec(subnets.0, subnets.1), &[]);
             let found = found.odd_size(&[document.to_owned()]);
             assert_eq!(found.map(|it| it.0), field, "{subnets:?} {document}");
         }
     }
 
     #[test]
-    fn families_that_do_not_go_together() {
+    fn rejects_mismatched_address_families() {
         const BOTH: &str = "10.244.0.0/16,fd00:1::/64";
         let (services, pods) = ("kubernetes.serviceSubnet", "kubernetes.podSubnet");
         for (nodes, subnets, field) in [
@@ -243,7 +248,7 @@ mod tests {
             ),
         ] {
             let nodes: Vec<IpAddr> = nodes.iter().map(|it| it.parse().unwrap()).collect();
-            let found = Subnets::new(&wish(subnets.0, subnets.1), &nodes).mismatch(&nodes);
+            let found = Subnets::new(&spec(subnets.0, subnets.1), &nodes).mismatch(&nodes);
             assert_eq!(found.map(|it| it.0), field, "{nodes:?} {subnets:?}");
         }
     }

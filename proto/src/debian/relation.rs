@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_as_packages_have_them() {
+    fn parses_a_realistic_depends_field() {
         let read =
             dependencies("libc6 (>= 2.34), iptables (>= 1.4.21)| nftables , conntrack:any, ,");
         let names: Vec<Vec<&str>> = read
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn every_relation() {
+    fn every_operator_is_evaluated() {
         for (text, earlier, same, later) in [
             ("<< 2", true, false, false),
             ("<=2", true, true, false),

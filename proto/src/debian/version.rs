@@ -34,7 +34,7 @@ impl<'a> Version<'a> {
     }
 }
 
-/// Alternately a part without digits and a number.
+/// Compares alternating runs of non-digits and digits.
 fn part(mut a: &str, mut b: &str) -> Ordering {
     while !a.is_empty() || !b.is_empty() {
         let (word_a, rest_a) = a.split_at(prefix(a, |c| !c.is_ascii_digit()));
@@ -54,7 +54,7 @@ fn prefix(text: &str, of: impl Fn(char) -> bool) -> usize {
     text.find(|c| !of(c)).unwrap_or(text.len())
 }
 
-/// '~' before the end, the end before letters, letters before all others.
+/// '~' sorts first, then the end of the text, then letters, then all other characters.
 fn word(a: &str, b: &str) -> Ordering {
     let weigh = |text: &str, at: usize| match text.as_bytes().get(at) {
         None => 0,
@@ -68,7 +68,7 @@ fn word(a: &str, b: &str) -> Ordering {
         .unwrap_or(Ordering::Equal)
 }
 
-/// Of any length.
+/// Compares numbers of any length.
 fn number(a: &str, b: &str) -> Ordering {
     let (a, b) = (a.trim_start_matches('0'), b.trim_start_matches('0'));
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))
@@ -78,7 +78,7 @@ fn number(a: &str, b: &str) -> Ordering {
 mod tests {
     use super::*;
 
-    /// Each line ascends.
+    /// The versions in each line are in ascending order.
     const LINES: [&str; 7] = [
         "0~~ 0~~a 0~ 0 0.0 1.0~beta1~svn1245 1.0~beta1 1.0 1.0-0+b1 1.0-1~ 1.0-1 1.0-1.1 1.0+dfsg-1 1.2 1.10 \
          1.33.9-1.1 1.33.13-1.1 99999999999999999999999 1:0 1:0-a 1:0-+ 2:0",
@@ -90,7 +90,7 @@ mod tests {
         "1.0~~ 1.0~~a 1.0~ 1.0",
     ];
 
-    /// What dpkg says, when it is there to ask.
+    /// Returns dpkg's answer, or `None` if dpkg is not installed.
     fn dpkg(a: &str, relation: &str, b: &str) -> Option<bool> {
         let status = std::process::Command::new("dpkg")
             .args(["--compare-versions", a, relation, b])
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_asked_version() {
+    fn a_requested_version_matches_in_full_or_by_upstream_part() {
         for (version, asked, same) in [
             ("1.33.13-1.1", "1.33.13", true),
             ("1.33.13-1.1", "1.33.13-1.1", true),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table() {
+    fn edge_cases_compare_symmetrically() {
         let cases = [
             ("1.0~rc1", "1.0", Ordering::Less),
             ("1.0", "1.0-0", Ordering::Equal),
@@ -154,7 +154,7 @@ mod tests {
         fn fuzz_versions(a in "[0-9a-z.+~:-]{0,12}", b in "[0-9a-z.+~:-]{0,12}", c in crate::fuzz::text()) {
             proptest::prop_assert_eq!(compare(&a, &b), compare(&b, &a).reverse());
             proptest::prop_assert_eq!(compare(&c, &c), Ordering::Equal);
-            // No order without this: the newest of many would depend on where one begins.
+            // Without transitivity, the newest version would depend on the order of the input.
             if compare(&a, &b) == Ordering::Less && compare(&b, &c) == Ordering::Less {
                 proptest::prop_assert_eq!(compare(&a, &c), Ordering::Less);
             }

@@ -1,4 +1,4 @@
-//! kubeadm's documents as JSON values: reading the user's (pure).
+//! Parses the user's kubeadm documents into JSON values.
 
 use crate::v1::Problem;
 use serde_json::Value;
@@ -49,7 +49,7 @@ impl Kind {
     }
 }
 
-/// Every document of the user's texts with its kind, in their order.
+/// Returns every document in the texts with its kind, in order.
 pub fn parse(texts: &[String]) -> Result<Vec<(Kind, Value)>, Problem> {
     let mut found = Vec::new();
     for text in texts {
@@ -60,7 +60,7 @@ pub fn parse(texts: &[String]) -> Result<Vec<(Kind, Value)>, Problem> {
     Ok(found)
 }
 
-/// The documents of one text, whatever they are.
+/// Returns the documents in one text without checking their kinds.
 pub fn read(text: &str) -> Result<Vec<Value>, Problem> {
     let mut documents: Vec<Value> =
         serde_saphyr::from_multiple(text).map_err(|error| refused(format!("not YAML: {error}")))?;
@@ -73,12 +73,12 @@ pub fn kind_of(document: &Value) -> Result<Kind, Problem> {
     let kind = Kind::ALL.into_iter().find(|kind| kind.name() == name);
     let kind = kind.ok_or_else(|| {
         let known = Kind::ALL.map(Kind::name).join(", ");
-        refused(format!("kind {name:?} is none of {known}"))
+        refused(format!("kind {name:?} is not one of {known}"))
     })?;
     let version = document["apiVersion"].as_str().unwrap_or_default();
     if version != kind.api_version() {
         return Err(refused(format!(
-            "{name} has apiVersion {version:?}, wanted is {}",
+            "{name} has apiVersion {version:?}, expected {}",
             kind.api_version()
         ))
         .next("convert it with `kubeadm config migrate`"));
@@ -108,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_it_does_not_know() {
+    fn rejects_unknown_kinds_and_versions_and_invalid_yaml() {
         for (text, reason) in [
-            ("kind: Pod", "\"Pod\" is none of"),
-            ("just text", "\"\" is none of"),
+            ("kind: Pod", "\"Pod\" is not one of"),
+            ("just text", "\"\" is not one of"),
             (
                 "kind: InitConfiguration\napiVersion: kubeadm.k8s.io/v1beta3",
-                "wanted is kubeadm.k8s.io/v1beta4",
+                "expected kubeadm.k8s.io/v1beta4",
             ),
             ("a: [", "not YAML"),
         ] {

@@ -1,84 +1,104 @@
-//! Fields of kubeadm's documents that are decided by the cluster file's own fields, or by the coordinator as it goes.
-//! The user's document may repeat such a value but not change it (pure).
+//! Guards the fields of kubeadm documents that the cluster file or the coordinator determines. The user's document may repeat such a value
+//! but not change it.
 
 use super::documents::{Kind, refused};
 use crate::v1::Problem;
 use serde_json::Value;
 
-/// A field that our document sets and the user's may only repeat.
-const DECIDED: &[(Kind, &str, &str)] = &[
+/// Fields that the generated document sets. The user's document may only repeat the value.
+const GENERATED: &[(Kind, &str, &str)] = &[
     (
         Kind::Cluster,
         "/controlPlaneEndpoint",
-        "the cluster's endpoint",
+        "it comes from the cluster's endpoint",
     ),
-    (Kind::Cluster, "/kubernetesVersion", "the cluster's version"),
+    (
+        Kind::Cluster,
+        "/kubernetesVersion",
+        "it comes from the cluster's version",
+    ),
     (
         Kind::Cluster,
         "/certificatesDir",
-        "kubeadm's own folder, which upgrades and renewals expect",
+        "upgrades and renewals expect kubeadm's default directory",
     ),
-    (Kind::Init, "/nodeRegistration/name", "the node's name"),
+    (
+        Kind::Init,
+        "/nodeRegistration/name",
+        "it comes from the node's name",
+    ),
     (
         Kind::Init,
         "/nodeRegistration/criSocket",
-        "the runtime that is installed",
+        "it must be the socket of the installed containerd",
     ),
     (
         Kind::Init,
         "/localAPIEndpoint/advertiseAddress",
-        "the node's address",
+        "it comes from the node's address",
     ),
     (
         Kind::Init,
         "/localAPIEndpoint/bindPort",
-        "the port that the load balancer is set to",
+        "the load balancer is configured for the default port",
     ),
-    (Kind::Join, "/nodeRegistration/name", "the node's name"),
+    (
+        Kind::Join,
+        "/nodeRegistration/name",
+        "it comes from the node's name",
+    ),
     (
         Kind::Join,
         "/nodeRegistration/criSocket",
-        "the runtime that is installed",
+        "it must be the socket of the installed containerd",
     ),
 ];
 
-/// A field that our document leaves to kubeadm, and whose value is counted on.
-const COUNTED_ON: &[(Kind, &str, &str, &str)] = &[(
+/// Fields that are left at kubeadm's default, on which quorate depends.
+const REQUIRED_DEFAULTS: &[(Kind, &str, &str, &str)] = &[(
     Kind::Kubelet,
     "/staticPodPath",
     "/etc/kubernetes/manifests",
-    "the control plane's pods are put there",
+    "the control plane's static pods are written to the default directory",
 )];
 
-/// A field that only the coordinator may set, when it is time.
+/// Fields that only the coordinator may set.
 const RESERVED: &[(Kind, &str, &str)] = &[
     (
         Kind::Cluster,
         "/etcd/external",
-        "the control planes carry etcd themselves",
+        "etcd runs on the control planes",
     ),
     (
         Kind::Init,
         "/certificateKey",
-        "keys travel over the coordinator's own connections",
+        "the coordinator distributes the keys over its own connections",
     ),
-    (Kind::Init, "/skipPhases", "phases are chosen node by node"),
-    (Kind::Init, "/dryRun", "nothing would be made"),
+    (
+        Kind::Init,
+        "/skipPhases",
+        "the coordinator chooses the phases for each node",
+    ),
+    (Kind::Init, "/dryRun", "a dry run would not set up the node"),
     (
         Kind::Join,
         "/discovery",
-        "it holds a token that is made for each node",
+        "it contains a token that is created for each node",
     ),
     (
         Kind::Join,
         "/controlPlane",
         "control planes are joined by the coordinator",
     ),
-    (Kind::Join, "/skipPhases", "phases are chosen node by node"),
-    (Kind::Join, "/dryRun", "nothing would be made"),
+    (
+        Kind::Join,
+        "/skipPhases",
+        "the coordinator chooses the phases for each node",
+    ),
+    (Kind::Join, "/dryRun", "a dry run would not set up the node"),
 ];
 
-/// Arguments by name, of lists that are merged otherwise.
+/// Reserved argument names in lists that are otherwise merged.
 const RESERVED_ARGUMENTS: &[(Kind, &str, &[&str], &str)] = &[
     (
         Kind::Cluster,
@@ -94,7 +114,7 @@ const RESERVED_ARGUMENTS: &[(Kind, &str, &[&str], &str)] = &[
             "discovery",
             "discovery-srv",
         ],
-        "it decides who is a member of etcd",
+        "it affects etcd membership, which the coordinator manages",
     ),
     (
         Kind::Init,
@@ -118,18 +138,20 @@ const KUBELET_ARGUMENTS: &[&str] = &[
     "bootstrap-kubeconfig",
 ];
 
-/// Every field of `user` that contradicts `ours`.
+/// Returns a problem for every field of `user` that conflicts with `ours`.
 pub fn check(kind: Kind, ours: &Value, user: &Value) -> Vec<Problem> {
     let mut conflicts = Vec::new();
     let differs = |field: &str, decided: &Value, why: &str| {
         let theirs = set(user, field).filter(|theirs| *theirs != decided)?;
-        Some(conflict(kind, field, why).because(format!("it is {decided}, not {theirs}")))
+        Some(conflict(kind, field, why).because(format!(
+            "the value must be {decided}, but the document has {theirs}"
+        )))
     };
-    for (_, field, why) in DECIDED.iter().filter(|(of, ..)| *of == kind) {
+    for (_, field, why) in GENERATED.iter().filter(|(of, ..)| *of == kind) {
         let decided = ours.pointer(field);
         conflicts.extend(decided.and_then(|decided| differs(field, decided, why)));
     }
-    for (_, field, value, why) in COUNTED_ON.iter().filter(|(of, ..)| *of == kind) {
+    for (_, field, value, why) in REQUIRED_DEFAULTS.iter().filter(|(of, ..)| *of == kind) {
         conflicts.extend(differs(field, &Value::from(*value), why));
     }
     for (_, field, why) in RESERVED.iter().filter(|(of, ..)| *of == kind) {
@@ -169,7 +191,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn names_the_field_that_contradicts() {
+    fn a_conflict_names_the_field() {
         let ours = json!({
             "controlPlaneEndpoint": "lb:6443",
             "kubernetesVersion": "v1.33.13",
@@ -203,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn lets_pass_what_is_equal_or_free() {
+    fn equal_values_and_unguarded_fields_are_accepted() {
         let ours = json!({"controlPlaneEndpoint": "lb:6443"});
         for user in [
             json!({"controlPlaneEndpoint": "lb:6443"}),
@@ -216,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_the_node_its_name_and_address() {
+    fn the_node_name_and_address_cannot_be_overridden() {
         let ours = json!({
             "nodeRegistration": {"name": "cp1"},
             "localAPIEndpoint": {"advertiseAddress": "10.0.0.1", "bindPort": 6443},
@@ -241,15 +263,15 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                places(Kind::Init, &ours, &user),
+                locations(Kind::Init, &ours, &user),
                 [format!("InitConfiguration {field}")]
             );
         }
-        let joins = places(Kind::Join, &json!({}), &json!({"discovery": {}}));
+        let joins = locations(Kind::Join, &json!({}), &json!({"discovery": {}}));
         assert_eq!(joins, ["JoinConfiguration discovery"]);
     }
 
-    fn places(kind: Kind, ours: &Value, user: &Value) -> Vec<String> {
+    fn locations(kind: Kind, ours: &Value, user: &Value) -> Vec<String> {
         let problems = check(kind, ours, user);
         problems
             .into_iter()
@@ -258,18 +280,18 @@ mod tests {
     }
 
     #[test]
-    fn names_all_fields_at_once() {
+    fn all_conflicts_are_reported_at_once() {
         let user =
             json!({"certificateKey": "0", "dryRun": true, "localAPIEndpoint": {"bindPort": 1}});
         let ours = json!({"localAPIEndpoint": {"bindPort": 6443}});
         let fields = ["localAPIEndpoint.bindPort", "certificateKey", "dryRun"];
         let expected = fields.map(|field| format!("InitConfiguration {field}"));
-        assert_eq!(places(Kind::Init, &ours, &user), expected);
+        assert_eq!(locations(Kind::Init, &ours, &user), expected);
     }
 
-    /// As kubeadm writes it into the kubelet's own file, which people copy.
+    /// kubeadm writes this value into the kubelet's configuration file, which users often copy.
     #[test]
-    fn what_is_counted_on_may_be_repeated() {
+    fn a_required_default_may_be_repeated() {
         for (path, conflicts) in [("/etc/kubernetes/manifests", 0), ("/srv/pods", 1)] {
             let user = json!({"staticPodPath": path});
             let found = check(Kind::Kubelet, &Kind::Kubelet.document(), &user);

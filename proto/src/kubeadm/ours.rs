@@ -1,13 +1,13 @@
-//! kubeadm's documents of one node as we make them, before the user's are laid over them (pure).
+//! Generates a node's base kubeadm documents, over which the user's documents are merged.
 
 use super::documents::Kind;
 use super::{API_PORT, CRI_SOCKET};
 use crate::v1::{ClusterConfig, NodeConfig};
 use serde_json::{Value, json};
 
-/// kubeadm's own folder; never another one in the configuration that the cluster keeps.
+/// kubeadm's default directory. The configuration stored in the cluster never names another one.
 pub const CERTIFICATES: &str = "/etc/kubernetes/pki";
-/// Keys of a few hundred microseconds instead of RSA's hundreds of milliseconds each, a dozen on every control plane.
+/// An ECDSA key takes microseconds to generate and an RSA key hundreds of milliseconds. Each control plane needs a dozen keys.
 const KEYS: &str = "ECDSA-P256";
 
 pub fn document(kind: Kind, cluster: &ClusterConfig, node: &NodeConfig) -> Value {
@@ -23,7 +23,7 @@ fn of_init(node: &NodeConfig) -> Value {
     let mut document = Kind::Init.document();
     document["nodeRegistration"] = registration(node);
     if node.worker {
-        // A control plane that carries workloads too.
+        // This control plane also runs workloads.
         document["nodeRegistration"]["taints"] = json!([]);
     }
     document["localAPIEndpoint"] = json!({"advertiseAddress": node.address, "bindPort": API_PORT});
