@@ -144,6 +144,7 @@ mod tests {
         let mut no_cluster = check(0, 5);
         no_cluster.cluster = None;
         let promote = order(Action::PromoteMember(PromoteMember::default()), 7, 5);
+        #[rustfmt::skip]
         let table: Vec<(&str, Option<Entry>, Order, &str)> = vec![
             ("new", None, check(7, 5), "start"),
             ("new, next revision", None, check(8, 5), "start"),
@@ -154,78 +155,18 @@ mod tests {
             ("no cluster", None, no_cluster, "start"),
             ("no action", None, no_action, "order-malformed"),
             ("bad id", None, bad_id, "order-malformed"),
-            (
-                "twice, waiting",
-                known(check(7, 5), State::Accepted),
-                check(7, 5),
-                "running",
-            ),
-            (
-                "twice, running",
-                known(check(7, 5), running()),
-                check(7, 5),
-                "running",
-            ),
-            (
-                "running, new epoch",
-                known(check(7, 5), running()),
-                check(7, 6),
-                "running",
-            ),
-            (
-                "twice, finished",
-                known(check(7, 5), finished()),
-                check(7, 5),
-                &recorded,
-            ),
-            (
-                "finished, old epoch",
-                known(check(7, 4), finished()),
-                check(7, 4),
-                &recorded,
-            ),
-            (
-                "finished, old revision",
-                known(check(3, 5), finished()),
-                check(3, 5),
-                &recorded,
-            ),
-            (
-                "sealed, finished",
-                known(export(7, 5), finished()),
-                export(7, 5),
-                "recompute",
-            ),
-            (
-                "sealed, running",
-                known(export(7, 5), running()),
-                export(7, 5),
-                "running",
-            ),
-            (
-                "sealed, old epoch",
-                known(export(7, 4), finished()),
-                export(7, 4),
-                "stale-coordinator",
-            ),
-            (
-                "sealed, old revision",
-                known(export(6, 5), finished()),
-                export(6, 5),
-                "stale-generation",
-            ),
-            (
-                "id reused",
-                known(check(7, 5), finished()),
-                promote,
-                "order-id-reused",
-            ),
-            (
-                "id reused, revision",
-                known(check(7, 5), running()),
-                check(8, 5),
-                "order-id-reused",
-            ),
+            ("twice, waiting", known(check(7, 5), State::Accepted), check(7, 5), "running"),
+            ("twice, running", known(check(7, 5), running()), check(7, 5), "running"),
+            ("running, new epoch", known(check(7, 5), running()), check(7, 6), "running"),
+            ("twice, finished", known(check(7, 5), finished()), check(7, 5), &recorded),
+            ("finished, old epoch", known(check(7, 4), finished()), check(7, 4), &recorded),
+            ("finished, old revision", known(check(3, 5), finished()), check(3, 5), &recorded),
+            ("sealed, finished", known(export(7, 5), finished()), export(7, 5), "recompute"),
+            ("sealed, running", known(export(7, 5), running()), export(7, 5), "running"),
+            ("sealed, old epoch", known(export(7, 4), finished()), export(7, 4), "stale-coordinator"),
+            ("sealed, old revision", known(export(6, 5), finished()), export(6, 5), "stale-generation"),
+            ("id reused", known(check(7, 5), finished()), promote, "order-id-reused"),
+            ("id reused, revision", known(check(7, 5), running()), check(8, 5), "order-id-reused"),
         ];
         for (case, entry, order, expected) in table {
             let decision = decide(entry.as_ref(), &order, &fence);

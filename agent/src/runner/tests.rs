@@ -250,6 +250,11 @@ fn code(done: &OrderDone) -> String {
     problem.map(|problem| problem.code).unwrap_or_default()
 }
 
+async fn expect_result(session: &mut Session, expected: OrderStatus, expected_code: &str) {
+    let done = session.done().await;
+    assert_eq!((status(&done), &*code(&done)), (expected, expected_code));
+}
+
 /// Waits for the next message of one kind and returns its payload, or `None` if the session ends first.
 macro_rules! next_message {
     ($session:ident, $kind:ident) => {{

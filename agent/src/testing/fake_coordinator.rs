@@ -114,16 +114,11 @@ pub struct Answers {
     pub lost: usize,
     /// Reject sessions with these statuses, one per attempt.
     pub busy: Arc<Mutex<Vec<Status>>>,
-    pub listen: Option<TcpListener>,
 }
 
 impl Coordinator {
     pub async fn start(authority: Arc<Authority>, answers: Answers) -> Self {
-        let mut answers = answers;
-        let listener = match answers.listen.take() {
-            Some(listener) => listener,
-            None => TcpListener::bind("127.0.0.1:0").await.expect("bind"),
-        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let endpoint = listener.local_addr().expect("address").to_string();
         let issued = authority
             .issue(

@@ -182,22 +182,11 @@ mod tests {
                 ..deb("arm", "1", "", "")
             },
         ];
+        #[rustfmt::skip]
         let cases: [(&[&str], &[&str], &[&str]); 10] = [
-            (
-                &["kubeadm"],
-                &["cri-tools-1.33.0-1.1", "kubeadm-1.34.1-1.1"],
-                &[],
-            ),
-            (
-                &["kubeadm=1.33.13-1.1"],
-                &["cri-tools-1.33.0-1.1", "kubeadm-1.33.13-1.1"],
-                &[],
-            ),
-            (
-                &["kubeadm=1.33.13"],
-                &["cri-tools-1.33.0-1.1", "kubeadm-1.33.13-1.1"],
-                &[],
-            ),
+            (&["kubeadm"], &["cri-tools-1.33.0-1.1", "kubeadm-1.34.1-1.1"], &[]),
+            (&["kubeadm=1.33.13-1.1"], &["cri-tools-1.33.0-1.1", "kubeadm-1.33.13-1.1"], &[]),
+            (&["kubeadm=1.33.13"], &["cri-tools-1.33.0-1.1", "kubeadm-1.33.13-1.1"], &[]),
             (
                 &["kubelet"],
                 &[
@@ -219,11 +208,7 @@ mod tests {
             (&["a"], &["a-1", "exim-4"], &[]),
             (&["b"], &["b-1"], &[]),
             (&["c"], &["c-1", "exim-4"], &[]),
-            (
-                &["containerd", "kubeadm=9"],
-                &[],
-                &["containerd", "kubeadm=9"],
-            ),
+            (&["containerd", "kubeadm=9"], &[], &["containerd", "kubeadm=9"]),
             (&["arm"], &[], &["arm"]),
         ];
         for (wanted, expected, missing) in cases {

@@ -6,52 +6,17 @@ use crate::v1::Problem;
 use serde_json::Value;
 
 /// Fields that the generated document sets. The user's document may only repeat the value.
+#[rustfmt::skip]
 const GENERATED: &[(Kind, &str, &str)] = &[
-    (
-        Kind::Cluster,
-        "/controlPlaneEndpoint",
-        "it comes from the cluster's endpoint",
-    ),
-    (
-        Kind::Cluster,
-        "/kubernetesVersion",
-        "it comes from the cluster's version",
-    ),
-    (
-        Kind::Cluster,
-        "/certificatesDir",
-        "upgrades and renewals expect kubeadm's default directory",
-    ),
-    (
-        Kind::Init,
-        "/nodeRegistration/name",
-        "it comes from the node's name",
-    ),
-    (
-        Kind::Init,
-        "/nodeRegistration/criSocket",
-        "it must be the socket of the installed containerd",
-    ),
-    (
-        Kind::Init,
-        "/localAPIEndpoint/advertiseAddress",
-        "it comes from the node's address",
-    ),
-    (
-        Kind::Init,
-        "/localAPIEndpoint/bindPort",
-        "the load balancer is configured for the default port",
-    ),
-    (
-        Kind::Join,
-        "/nodeRegistration/name",
-        "it comes from the node's name",
-    ),
-    (
-        Kind::Join,
-        "/nodeRegistration/criSocket",
-        "it must be the socket of the installed containerd",
-    ),
+    (Kind::Cluster, "/controlPlaneEndpoint", "it comes from the cluster's endpoint"),
+    (Kind::Cluster, "/kubernetesVersion", "it comes from the cluster's version"),
+    (Kind::Cluster, "/certificatesDir", "upgrades and renewals expect kubeadm's default directory"),
+    (Kind::Init, "/nodeRegistration/name", "it comes from the node's name"),
+    (Kind::Init, "/nodeRegistration/criSocket", "it must be the socket of the installed containerd"),
+    (Kind::Init, "/localAPIEndpoint/advertiseAddress", "it comes from the node's address"),
+    (Kind::Init, "/localAPIEndpoint/bindPort", "the load balancer is configured for the default port"),
+    (Kind::Join, "/nodeRegistration/name", "it comes from the node's name"),
+    (Kind::Join, "/nodeRegistration/criSocket", "it must be the socket of the installed containerd"),
 ];
 
 /// Fields that are left at kubeadm's default, on which quorate depends.
@@ -63,38 +28,15 @@ const REQUIRED_DEFAULTS: &[(Kind, &str, &str, &str)] = &[(
 )];
 
 /// Fields that only the coordinator may set.
+#[rustfmt::skip]
 const RESERVED: &[(Kind, &str, &str)] = &[
-    (
-        Kind::Cluster,
-        "/etcd/external",
-        "etcd runs on the control planes",
-    ),
-    (
-        Kind::Init,
-        "/certificateKey",
-        "the coordinator distributes the keys over its own connections",
-    ),
-    (
-        Kind::Init,
-        "/skipPhases",
-        "the coordinator chooses the phases for each node",
-    ),
+    (Kind::Cluster, "/etcd/external", "etcd runs on the control planes"),
+    (Kind::Init, "/certificateKey", "the coordinator distributes the keys over its own connections"),
+    (Kind::Init, "/skipPhases", "the coordinator chooses the phases for each node"),
     (Kind::Init, "/dryRun", "a dry run would not set up the node"),
-    (
-        Kind::Join,
-        "/discovery",
-        "it contains a token that is created for each node",
-    ),
-    (
-        Kind::Join,
-        "/controlPlane",
-        "control planes are joined by the coordinator",
-    ),
-    (
-        Kind::Join,
-        "/skipPhases",
-        "the coordinator chooses the phases for each node",
-    ),
+    (Kind::Join, "/discovery", "it contains a token that is created for each node"),
+    (Kind::Join, "/controlPlane", "control planes are joined by the coordinator"),
+    (Kind::Join, "/skipPhases", "the coordinator chooses the phases for each node"),
     (Kind::Join, "/dryRun", "a dry run would not set up the node"),
 ];
 

@@ -84,11 +84,7 @@ async fn a_stale_coordinator_is_refused() {
     assert!(stale.next(Some).await.is_none());
     let mut session = welcomed(&mut coordinator, 5).await;
     session.deliver(&short_at_epoch(2, 4), &[]).await;
-    let done = session.done().await;
-    assert_eq!(
-        (status(&done), code(&done)),
-        (OrderStatus::Refused, "stale-coordinator".to_owned())
-    );
+    expect_result(&mut session, OrderStatus::Refused, "stale-coordinator").await;
     assert_eq!(node.script.runs(), 0);
     assert_eq!(agent.problems()[0], "stale-coordinator");
     drop(session);
@@ -108,11 +104,7 @@ async fn an_older_generation_is_refused() {
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
     session.acknowledge(&id(1)).await;
     session.deliver(&at_generation(2, 2), &[]).await;
-    let done = session.done().await;
-    assert_eq!(
-        (status(&done), code(&done)),
-        (OrderStatus::Refused, "stale-generation".to_owned())
-    );
+    expect_result(&mut session, OrderStatus::Refused, "stale-generation").await;
     assert_eq!(node.script.runs(), 1);
     drop(session);
     agent.kill().await;

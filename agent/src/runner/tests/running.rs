@@ -9,22 +9,14 @@ async fn a_panic_or_timeout_fails_only_that_order() {
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
     session.deliver(&install(1, "panic"), &[]).await;
-    let done = session.done().await;
-    assert_eq!(
-        (status(&done), code(&done)),
-        (OrderStatus::Failed, "agent-bug".to_owned())
-    );
+    expect_result(&mut session, OrderStatus::Failed, "agent-bug").await;
     session.acknowledge(&id(1)).await;
     let hang = Order {
         timeout_seconds: 1,
         ..install(2, "hang")
     };
     session.deliver(&hang, &[]).await;
-    let done = session.done().await;
-    assert_eq!(
-        (status(&done), code(&done)),
-        (OrderStatus::Failed, "order-timeout".to_owned())
-    );
+    expect_result(&mut session, OrderStatus::Failed, "order-timeout").await;
     session.acknowledge(&id(2)).await;
     session.deliver(&install(3, "now"), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
