@@ -12,16 +12,16 @@ pub enum Decision {
     Start,
     AlreadyRunning,
     ReturnRecorded(Box<OrderResult>),
-    /// The result carries a secret that is not kept.
+    /// The result carries a secret that is not stored, so the order runs again.
     Recompute,
     Refuse(Problem),
 }
 
-/// A known order is answered whoever asks, as that has no effect; everything that acts has to pass the fence.
+/// Any coordinator gets the answer to a known order, because that has no effect. An order that would run must pass the fence.
 pub fn decide(entry: Option<&Entry>, order: &Order, fence: &Fence) -> Decision {
     let Some(action) = order.action.as_ref().filter(|_| is_order_id(&order.id)) else {
         return Decision::Refuse(malformed(
-            "the order carries no known action or no proper id",
+            "the order has an unknown action or an invalid ID",
         ));
     };
     let Some(entry) = entry else {
@@ -45,7 +45,7 @@ pub fn decide(entry: Option<&Entry>, order: &Order, fence: &Fence) -> Decision {
     }
 }
 
-/// The epoch may differ: a coordinator that was restarted delivers again under its new one.
+/// Ignores the epoch, because a restarted coordinator redelivers orders under its new epoch.
 fn is_same(known: &Order, delivered: &Order) -> bool {
     known.generation == delivered.generation
         && known.cluster == delivered.cluster
@@ -56,10 +56,10 @@ fn is_same(known: &Order, delivered: &Order) -> bool {
 fn reused(id: &str) -> Problem {
     Problem::new(
         "order-id-reused",
-        "an order with this id and another content is known",
+        "a different order with this ID is already in the journal",
     )
     .at(id)
-    .because("a coordinator restored from an old copy of its state")
+    .because("the coordinator was restored from an old copy of its state")
 }
 
 #[cfg(test)]
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn table() {
+    fn admission_depends_on_the_journal_and_the_fence() {
         let fence = Fence {
             epoch: 5,
             proof: Vec::new(),
@@ -144,6 +144,7 @@ mod tests {
         let mut no_cluster = check(0, 5);
         no_cluster.cluster = None;
         let promote = order(Action::PromoteMember(PromoteMember::default()), 7, 5);
+        #[rustfmt::skip]
         let table: Vec<(&str, Option<Entry>, Order, &str)> = vec![
             ("new", None, check(7, 5), "start"),
             ("new, next revision", None, check(8, 5), "start"),
@@ -154,78 +155,18 @@ mod tests {
             ("no cluster", None, no_cluster, "start"),
             ("no action", None, no_action, "order-malformed"),
             ("bad id", None, bad_id, "order-malformed"),
-            (
-                "twice, waiting",
-                known(check(7, 5), State::Accepted),
-                check(7, 5),
-                "running",
-            ),
-            (
-                "twice, running",
-                known(check(7, 5), running()),
-                check(7, 5),
-                "running",
-            ),
-            (
-                "running, new epoch",
-                known(check(7, 5), running()),
-                check(7, 6),
-                "running",
-            ),
-            (
-                "twice, finished",
-                known(check(7, 5), finished()),
-                check(7, 5),
-                &recorded,
-            ),
-            (
-                "finished, old epoch",
-                known(check(7, 4), finished()),
-                check(7, 4),
-                &recorded,
-            ),
-            (
-                "finished, old revision",
-                known(check(3, 5), finished()),
-                check(3, 5),
-                &recorded,
-            ),
-            (
-                "sealed, finished",
-                known(export(7, 5), finished()),
-                export(7, 5),
-                "recompute",
-            ),
-            (
-                "sealed, running",
-                known(export(7, 5), running()),
-                export(7, 5),
-                "running",
-            ),
-            (
-                "sealed, old epoch",
-                known(export(7, 4), finished()),
-                export(7, 4),
-                "stale-coordinator",
-            ),
-            (
-                "sealed, old revision",
-                known(export(6, 5), finished()),
-                export(6, 5),
-                "stale-generation",
-            ),
-            (
-                "id reused",
-                known(check(7, 5), finished()),
-                promote,
-                "order-id-reused",
-            ),
-            (
-                "id reused, revision",
-                known(check(7, 5), running()),
-                check(8, 5),
-                "order-id-reused",
-            ),
+            ("twice, waiting", known(check(7, 5), State::Accepted), check(7, 5), "running"),
+            ("twice, running", known(check(7, 5), running()), check(7, 5), "running"),
+            ("running, new epoch", known(check(7, 5), running()), check(7, 6), "running"),
+            ("twice, finished", known(check(7, 5), finished()), check(7, 5), &recorded),
+            ("finished, old epoch", known(check(7, 4), finished()), check(7, 4), &recorded),
+            ("finished, old revision", known(check(3, 5), finished()), check(3, 5), &recorded),
+            ("sealed, finished", known(export(7, 5), finished()), export(7, 5), "recompute"),
+            ("sealed, running", known(export(7, 5), running()), export(7, 5), "running"),
+            ("sealed, old epoch", known(export(7, 4), finished()), export(7, 4), "stale-coordinator"),
+            ("sealed, old revision", known(export(6, 5), finished()), export(6, 5), "stale-generation"),
+            ("id reused", known(check(7, 5), finished()), promote, "order-id-reused"),
+            ("id reused, revision", known(check(7, 5), running()), check(8, 5), "order-id-reused"),
         ];
         for (case, entry, order, expected) in table {
             let decision = decide(entry.as_ref(), &order, &fence);
