@@ -8,7 +8,7 @@ use quorate_tests::lab::eventually;
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::{Duration, Instant};
 
-const UP_TO_DATE: &str = "is as its file says";
+const UP_TO_DATE: &str = "✓ prod: apply completed";
 const PENDING: &str =
     "not in effect on n1: ClusterConfiguration.apiServer.extraArgs.audit-log-maxage";
 const CRASH: &str = "unknown flag: --no-such-flag";

@@ -169,7 +169,7 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
     let id = added.split(' ').nth(1).context("no id")?;
     let plan = ready(fleet, &["--snapshot", id])?;
     ensure!(
-        plan.contains("back to snapshot") && plan.contains("are lost"),
+        plan.contains("restore snapshot") && plan.contains("are lost"),
         "{plan}"
     );
 

@@ -82,7 +82,7 @@ fn damaged_is_refused(old: &Host, new: &Host) -> Result<()> {
     new.write(BACKUP, &whole[..whole.len() - 100], 0o600)?;
     let refused = new.run(["quorate", "restore", BACKUP])?;
     ensure!(
-        refused.status == 1 && refused.stderr.contains("damaged or cut short"),
+        refused.status == 1 && refused.stderr.contains("corrupt or truncated"),
         "a truncated backup: {refused:?}"
     );
     let config = new.run(["test", "-e", "/etc/quorate/coordinator.yaml"])?;

@@ -78,9 +78,9 @@ fn without(text: &str, node: &str) -> String {
 /// Checks in the agents' log lines that the leader transferred leadership while `others` members paused their clients.
 pub fn ensure_leadership_transfer(output: &Output, others: usize) -> Result<()> {
     let printed = format!("{}{}", output.stdout, output.stderr);
-    let held = printed.matches("held its clients for").count();
+    let held = printed.matches("paused etcd clients for").count();
     ensure!(
-        printed.contains("handed the leadership to") && held == others,
+        printed.contains("transferred etcd leadership to") && held == others,
         "{held} of {others} paused their clients: {printed}"
     );
     Ok(())

@@ -19,9 +19,9 @@ const COPY: &str = "/root/copy.tar";
 const COPY_STATE: &str = "set -e; systemctl kill -s STOP quorate-coordinator; trap 'systemctl kill -s CONT quorate-coordinator' EXIT; \
     tar -C / --exclude=var/lib/quorate/artifacts -cf /root/copy.tar var/lib/quorate etc/quorate";
 /// The error of a second coordinator on the same state directory.
-const IN_USE: &str = "another coordinator uses";
+const IN_USE: &str = "another coordinator is using";
 /// The error of a coordinator on a copy of that directory.
-const COPIED: &str = "another machine's coordinator";
+const COPIED: &str = "the coordinator of another machine";
 const MACHINE_ID: &str = "/etc/machine-id";
 
 /// The host is removed on drop.

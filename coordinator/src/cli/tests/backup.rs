@@ -30,7 +30,7 @@ async fn backup_is_verified_before_it_gets_its_name() {
     let bytes = initialized(&cli).await;
     let chunks = |bytes: &[u8]| bytes.chunks(1000).map(<[u8]>::to_vec).collect();
     cli.state().download = chunks(&bytes[..bytes.len() - 9]);
-    cli.run(1, "backup @b").await.err_has("cut short");
+    cli.run(1, "backup @b").await.err_has("truncated");
     assert!(!cli.path("b").exists());
     cli.state().download = chunks(&bytes);
     cli.run(0, "backup @b").await.err_has("PRIVATE KEY");
@@ -108,7 +108,7 @@ async fn export_is_complete_or_absent() {
     let cli = Harness::new().await;
     let line = "snapshot export 01K9SNAP @s";
     cli.state().download = vec![b"sav".to_vec()];
-    cli.run(1, line).await.err_has("cut short");
+    cli.run(1, line).await.err_has("truncated");
     assert!(!cli.path("s").exists());
     cli.state().download = vec![b"sav".to_vec(), b"ed".to_vec()];
     cli.run(0, line).await;

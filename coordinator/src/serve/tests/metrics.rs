@@ -130,7 +130,7 @@ fn named(text: &str) -> BTreeSet<&str> {
 /// The manual lists exactly the exported metrics, and the Grafana dashboard and the alerts use no others.
 #[tokio::test]
 async fn the_manual_dashboard_and_alerts_match_the_exported_metrics() {
-    const MANUAL: &str = include_str!("../../../../packaging/man/coordinator/quorate-metrics.7");
+    const MANUAL: &str = include_str!("../../../../docs/monitoring.md");
     const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/grafana-dashboard.json");
     const ALERTS: &str = include_str!("../../../../packaging/monitoring/prometheus-alerts.yaml");
     let env = TestEnv::new().await;
