@@ -134,7 +134,7 @@ fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String)
         )
         .at(&frontend.name)
         .because("the coordinator and the agent have different versions")
-        .next("install the same version of quorate-coordinator and quorate-agent")
+        .next("install the same version of quorate on the coordinator and on this node")
     };
     match HealthCheck::try_from(frontend.check).map_err(|_| unknown())? {
         HealthCheck::Unspecified => Err(unknown()),

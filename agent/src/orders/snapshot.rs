@@ -49,7 +49,7 @@ async fn take(
             "order-malformed",
             "the order has an invalid snapshot ID, cluster ID or retention count",
         )
-        .next("install the same version of the coordinator and the agent"));
+        .next("install the same version of quorate on the coordinator and on this node"));
     }
     let store = Shelf::open(paths, cluster)?;
     if let Some(present) = store.get(&order.snapshot) {

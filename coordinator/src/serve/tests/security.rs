@@ -1,4 +1,4 @@
-//! Security tests against real listeners with real TLS. SECURITY.md lists the others.
+//! Security tests against real listeners with real TLS. docs/security.md lists the guarantees.
 
 mod certificates;
 mod floods;
