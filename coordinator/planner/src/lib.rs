@@ -1,54 +1,63 @@
-//! Decides the next safe steps from facts, intent and the time. Does nothing itself: no clock, no IO, no tokio.
+//! The planner decides the next safe steps from the observed facts, the desired state and the time. It is pure: it has no clock and
+//! performs no I/O.
 //!
 //! ```text
-//!   facts (observed) ─┐
-//!   intent (the file) ┼─> round::next ─> Round { side: many, membership: at most one, progress, outcome }
-//!   now ──────────────┘
+//!   facts ─────────┐
+//!   desired state ─┼─> round::next ─> Round { parallel steps, at most one membership step, progress, outcome }
+//!   now ───────────┘
 //! ```
 //!
-//! The policy in short:
-//! - Everything that is not a membership change runs side by side ([`step::SideStep`]).
-//! - A membership change goes through [`membership::next`], which returns at most one step, and only if [`safety`]
-//!   has nothing against it. One slot a cluster ([`facts::Change`]) says whose turn it is, and is kept durably.
-//! - A voter is removed only on an operator's word that stands in the intent ([`leaving`]), through the same slot.
-//! - What belongs to no node of the file is cleaned where nothing can be lost by it, and shown where it might ([`orphans`]).
-//! - A quorum is given up in one place only, on an operator's word that stands in the intent ([`recovery`]).
-//! - A cluster stands still only on an operator's word that stands in the intent ([`shutdown`]); then nothing else is done.
-//! - Decisions come from what is observed: a restart needs no memory of a script. Unknown is a value, and unsafe.
-//! - [`quorum`] is the only file with arithmetic on voters.
-//! - [`predict`] unrolls rounds on predicted facts: that is what `quorate plan` prints.
+//! Each layer imports only those below it:
+//!
+//! | layer           | responsibility                                                                   |
+//! |-----------------|----------------------------------------------------------------------------------|
+//! | [`predict`]     | runs rounds on predicted facts, which yields the output of `quorate plan`        |
+//! | [`round`]       | combines the operation, the controllers and the membership change into one round |
+//! | [`operations`]  | removal, rotation, renewal, shutdown, drill and recovery, behind one trait       |
+//! | [`rollout`]     | the node-by-node procedure that operations share                                 |
+//! | [`progress`]    | the phase and status line of each node                                           |
+//! | [`controllers`] | converge nodes, load balancers and API objects, and handle dead nodes            |
+//! | [`membership`]  | etcd membership changes, one at a time                                           |
+//! | [`safety`]      | quorum arithmetic, the preconditions of a membership change, the storage check   |
+//! | [`health`]      | which nodes have joined, serve and can be reached                                |
+//! | [`model`]       | facts, desired state, steps and the table of their properties                    |
+//!
+//! These rules hold throughout:
+//! - Decisions follow from observations, so a restarted coordinator resumes without a log of past steps. Unknown counts as unsafe.
+//! - A membership change holds the cluster's membership lock, and proceeds only if [`safety`] finds no blocker.
+//! - A voter that has started is removed only by a removal operation, and a quorum is given up only by a recovery.
+//! - An orphaned member or Node object is removed if nothing can be lost with it, and is reported otherwise.
+//! - [`safety::quorum`] contains all arithmetic on voters.
 
-pub mod dead;
-pub mod drill;
-pub mod endpoint;
-pub mod facts;
-pub mod founding;
-pub mod intent;
-pub mod joining;
-pub mod leaving;
+pub mod controllers;
+pub mod health;
 pub mod membership;
-pub mod named;
-pub mod orphans;
+pub mod model;
+pub mod operations;
 pub mod predict;
 pub mod progress;
-pub mod quorum;
-pub mod reason;
-pub mod recovery;
-pub mod renewal;
-pub mod rotation;
+pub mod rollout;
 pub mod round;
 pub mod safety;
-pub mod shutdown;
-pub mod side;
-pub mod silence;
-pub mod step;
-pub mod storage;
-pub mod time;
-pub mod waiting;
 
 #[cfg(test)]
-mod fixtures;
-#[cfg(test)]
-mod properties;
-#[cfg(test)]
-mod scenarios;
+mod testing;
+
+#[rustfmt::skip] pub use model as endpoint; // TEMP
+#[rustfmt::skip] pub use model as facts; // TEMP
+#[rustfmt::skip] pub use model as intent; // TEMP
+#[rustfmt::skip] pub use model as named; // TEMP
+#[rustfmt::skip] pub use model as recovery; // TEMP
+#[rustfmt::skip] pub use model as step; // TEMP
+#[rustfmt::skip] pub use model as storage; // TEMP
+#[rustfmt::skip] pub use model as time; // TEMP
+#[rustfmt::skip] pub use model as waiting; // TEMP
+#[rustfmt::skip] pub use health as side; // TEMP
+#[rustfmt::skip] pub use membership::{bootstrap as founding, join as joining, reason}; // TEMP
+#[rustfmt::skip] pub use safety::quorum; // TEMP
+#[rustfmt::skip] pub mod dead { pub use crate::{controllers::dead::*, model::{DeadNodes, Policy}}; } // TEMP
+#[rustfmt::skip] pub mod drill { pub use crate::{model::{Drill, Part}, operations::drill::*}; } // TEMP
+#[rustfmt::skip] pub mod leaving { pub use crate::{health::{Presence, presence}, membership::restart as recall, model::Leaving, rollout::CONNECTIONS_END_MS}; } // TEMP
+#[rustfmt::skip] pub mod orphans { pub use crate::{controllers::orphaned_nodes::objects, membership::orphans::*, model::Stray, operations::orphan_removal::is_gone}; } // TEMP
+#[rustfmt::skip] pub mod rotation { pub use crate::{health::sans as names, model::Advance, operations::rotation::{*, references as line}}; pub mod presence { pub use crate::{health::reachable::*, operations::renewal::*}; } } // TEMP
+#[rustfmt::skip] pub mod shutdown { pub use crate::{model::{Shutdown, Wanted}, operations::shutdown::*}; } // TEMP

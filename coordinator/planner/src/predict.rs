@@ -3,15 +3,13 @@
 
 mod effects;
 
-use crate::endpoint::Rotation;
-use crate::facts::{Facts, Marks, NodeFacts, Observed};
-use crate::intent::Intent;
-use crate::quorum;
-use crate::rotation::{self, Advance};
-use crate::round::{self, Outcome};
-use crate::safety::STABLE_FOR_MS;
-use crate::step::{MembershipStep, SideStep};
-use crate::time::Time;
+use crate::model::{
+    ActiveOperation, Advance, Facts, Intent, Marks, MembershipStep, NodeFacts, Observed, Outcome,
+    Rotation, SideStep, Time,
+};
+use crate::operations::rotation;
+use crate::round;
+use crate::safety::{STABLE_FOR_MS, quorum};
 use effects::{apply_membership, apply_side};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,16 +33,16 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     stay_away(&mut facts);
     for _ in 0..most_stages(&intent) {
         // Whoever leaves is given the time it needs to be forgotten by its clients.
-        facts.out_since = intent.leaving.as_ref().map(|_| Time(0));
+        facts.out_since = intent.removal().map(|_| Time(0));
         let round = round::next(&facts, &intent, now);
         if round.outcome == Outcome::Settled {
             break;
         }
-        if round.departure.complete && intent.leaving.is_some() {
+        if intent.removal().is_some() && round.operation.is_complete() {
             depart(&mut facts, &mut intent);
             continue;
         }
-        let before = voters(&facts);
+        let before = facts.voters();
         let slot = facts.change.is_some();
         let step = apply_membership(&mut facts, round.membership, now);
         for side in &round.side {
@@ -55,7 +53,7 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
         for node in facts.nodes.values_mut().filter(|node| node.connected) {
             node.heard = now;
         }
-        let after = voters(&facts);
+        let after = facts.voters();
         let quiet = step.is_none() && round.side.is_empty();
         if quiet && slot == facts.change.is_some() {
             break; // waits for something that no step of ours brings about
@@ -81,13 +79,12 @@ fn stay_away(facts: &mut Facts) {
 
 /// What the record would say of the node that leaves.
 fn note(intent: &mut Intent, step: &SideStep) {
-    let Some(leaving) = intent
-        .leaving
-        .as_mut()
-        .filter(|it| &it.node == step.nodes().1)
-    else {
+    let Some(ActiveOperation::Removal(leaving)) = &mut intent.operation else {
         return;
     };
+    if &leaving.node != step.subject() {
+        return;
+    }
     leaving.drained |= matches!(step, SideStep::Drain { .. });
     leaving.reset |= matches!(step, SideStep::Reset { .. });
     leaving.deleted |= matches!(step, SideStep::DeleteNode { .. });
@@ -95,7 +92,7 @@ fn note(intent: &mut Intent, step: &SideStep) {
 
 /// It is gone; one of the same name would have to enrol first.
 fn depart(facts: &mut Facts, intent: &mut Intent) {
-    let Some(leaving) = intent.leaving.take() else {
+    let Some(ActiveOperation::Removal(leaving)) = intent.operation.take() else {
         return;
     };
     let connected = facts.node(&leaving.node).connected;
@@ -115,10 +112,6 @@ fn depart(facts: &mut Facts, intent: &mut Intent) {
     }
 }
 
-fn voters(facts: &Facts) -> usize {
-    facts.members().iter().filter(|m| !m.learner).count()
-}
-
 /// Quorum and tolerance of a cluster of this many healthy voters.
 pub fn effect(voters: usize) -> (usize, i64) {
     (quorum::quorum(voters), quorum::tolerance(voters, voters))
@@ -135,7 +128,7 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
     }
     stay_away(&mut facts);
     for _ in 0..most_stages(&intent) {
-        let Some(rotation) = intent.endpoint.rotation.clone() else {
+        let Some(rotation) = intent.rotation().cloned() else {
             break;
         };
         facts.quiet_since = Some(Time(0));
@@ -146,10 +139,10 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
         match (turn.advance, turn.steps.is_empty()) {
             (Some(Advance::To(stage)), _) => {
                 intent.endpoint.address = rotation.target.clone();
-                intent.endpoint.rotation = Some(Rotation { stage, ..rotation });
+                let rotation = Rotation { stage, ..rotation };
+                intent.operation = Some(ActiveOperation::Rotation(rotation));
             }
-            (Some(Advance::Complete), _) => intent.endpoint.rotation = None,
-            (None, true) => break,
+            (Some(Advance::Complete), _) | (None, true) => break,
             (None, false) => stages.push(Stage {
                 side: turn.steps,
                 membership: None,

@@ -1,10 +1,9 @@
 //! What must hold before a membership change begins. Every rule is asked; every answer against it is returned.
 
-use crate::facts::{Facts, Member, MemberHealth, MemberList, Observed};
-use crate::intent::NodeIntent;
-use crate::quorum;
-use crate::time::Time;
-use crate::waiting::WaitingOn;
+pub mod quorum;
+pub mod storage;
+
+use crate::model::{Facts, Member, MemberHealth, NodeIntent, Time, WaitingOn};
 
 /// etcd refuses to add a member unless all voters were connected for 5 s (its HealthInterval); we measure from our first
 /// observation of that, which is later than etcd's, so that the call is never refused.
@@ -17,15 +16,14 @@ pub const DEFAULT_DB_QUOTA: u64 = 2 * 1024 * 1024 * 1024;
 pub const MAX_DB_PERCENT: u64 = 80;
 
 /// Everything that speaks against adding `joiner` now. Empty: safe.
-pub fn against_adding(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<WaitingOn> {
-    let members = match &facts.etcd.list {
-        MemberList::Unknown => return vec![WaitingOn::MemberListUnknown],
-        MemberList::Conflict(detail) => return vec![WaitingOn::MemberListConflict(detail.clone())],
-        MemberList::Known(members) => members,
+pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<WaitingOn> {
+    let members = match facts.member_list() {
+        Ok(members) => members,
+        Err(wait) => return vec![wait],
     };
     let mut against = Vec::new();
     for member in members {
-        against.extend(against_member(member));
+        against.extend(member.problems());
         against.extend(near_quota(member));
         if member.peer_url == joiner.peer_url {
             against.push(WaitingOn::AlreadyVoter {
@@ -35,10 +33,10 @@ pub fn against_adding(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<Wait
     }
     against.extend(disagreement(members));
 
-    let voters = members.iter().filter(|m| !m.learner).count();
+    let voters = facts.voters();
     let healthy = healthy_voters(members);
     if !quorum::can_add(voters, healthy) {
-        against.push(WaitingOn::TargetUnsafe {
+        against.push(WaitingOn::AddingRisksQuorum {
             voters: voters + 1,
             healthy,
             needed: quorum::quorum(voters + 1),
@@ -52,16 +50,15 @@ pub fn against_adding(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<Wait
 
 /// Everything that speaks against removing the member `target` now. Empty: safe. A learner counts for no quorum. While the target
 /// serves, all others have to be well, as there is no hurry; one that does not may go while the others keep their quorum.
-pub fn against_removing(facts: &Facts, target: &Member, now: Time) -> Vec<WaitingOn> {
-    let members = match &facts.etcd.list {
-        MemberList::Unknown => return vec![WaitingOn::MemberListUnknown],
-        MemberList::Conflict(detail) => return vec![WaitingOn::MemberListConflict(detail.clone())],
-        MemberList::Known(members) => members,
+pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<WaitingOn> {
+    let members = match facts.member_list() {
+        Ok(members) => members,
+        Err(wait) => return vec![wait],
     };
     if target.learner {
         return Vec::new();
     }
-    let voters = members.iter().filter(|m| !m.learner).count();
+    let voters = facts.voters();
     if voters <= 1 {
         return vec![WaitingOn::LastVoter];
     }
@@ -73,7 +70,7 @@ pub fn against_removing(facts: &Facts, target: &Member, now: Time) -> Vec<Waitin
     let mut against: Vec<WaitingOn> = others
         .iter()
         .filter(|m| m.learner || able(target))
-        .flat_map(against_member)
+        .flat_map(Member::problems)
         .collect();
     let healthy = able_others(members, target.id);
     if !quorum::can_remove(voters, healthy) {
@@ -96,8 +93,8 @@ pub fn against_removing(facts: &Facts, target: &Member, now: Time) -> Vec<Waitin
 }
 
 /// Whatever is not as it should be with any of them.
-pub fn unwell(members: &[Member]) -> Vec<WaitingOn> {
-    let mut unwell: Vec<WaitingOn> = members.iter().flat_map(against_member).collect();
+pub fn problems(members: &[Member]) -> Vec<WaitingOn> {
+    let mut unwell: Vec<WaitingOn> = members.iter().flat_map(Member::problems).collect();
     unwell.extend(disagreement(members));
     unwell
 }
@@ -121,41 +118,7 @@ pub fn can_stop(members: &[Member], target: &Member) -> bool {
 
 /// Voters that started, are observed, serve and raised no alarm.
 pub fn healthy_voters(members: &[Member]) -> usize {
-    members
-        .iter()
-        .filter(|m| !m.learner && against_member(m).is_empty())
-        .count()
-}
-
-fn against_member(member: &Member) -> Vec<WaitingOn> {
-    let peer_url = member.peer_url.clone();
-    if member.learner {
-        return vec![WaitingOn::LearnerPresent { peer_url }];
-    }
-    if !member.started() {
-        return vec![WaitingOn::MemberNotStarted { peer_url }];
-    }
-    let name = member.name.clone().unwrap_or_default();
-    match &member.health {
-        Observed::Unknown => vec![WaitingOn::MemberHealthUnknown { name }],
-        Observed::Known(health) => against_health(name, health),
-    }
-}
-
-fn against_health(name: String, health: &MemberHealth) -> Vec<WaitingOn> {
-    let mut against = Vec::new();
-    if health.leader == 0 {
-        against.push(WaitingOn::NoLeader { name: name.clone() });
-    }
-    if !health.serving {
-        against.push(WaitingOn::MemberNotServing { name: name.clone() });
-    }
-    for alarm in &health.alarms {
-        against.push(WaitingOn::Alarm {
-            alarm: format!("{alarm} on {name}"),
-        });
-    }
-    against
+    members.iter().filter(|m| m.is_healthy()).count()
 }
 
 /// That keeps nobody from serving, or from leaving.

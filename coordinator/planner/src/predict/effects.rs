@@ -1,11 +1,7 @@
 //! What each step is assumed to come to, written into the facts.
 
-use crate::facts::*;
-use crate::intent::{Distribution, Intent, NodeName};
+use crate::model::*;
 use crate::safety;
-use crate::step::{Membership, MembershipStep, SideStep};
-use crate::storage::{Answer, Verdict};
-use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn apply_membership(
@@ -124,6 +120,7 @@ fn predicted(
 }
 
 pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
+    let endpoint = || intent.endpoint.address.to_string();
     let wants = |name: &NodeName| {
         intent
             .node(name)
@@ -230,33 +227,9 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
                 known.api_ready = Observed::Known(false);
             });
         }
-        SideStep::SetNames { .. }
-        | SideStep::Probe { .. }
-        | SideStep::SetObjects { .. }
-        | SideStep::SetCarriers { .. }
-        | SideStep::RestartProxies { .. }
-        | SideStep::Renew { .. }
-        | SideStep::ApproveServing { .. } => apply_endpoint(facts, intent, step),
-        SideStep::Reset { node } => {
-            facts.dirty.remove(node);
-            edit(facts, node, |known, marks| {
-                known.etcd_running = Observed::Known(false);
-                *marks = Marks {
-                    preflight: std::mem::take(&mut marks.preflight),
-                    install: std::mem::take(&mut marks.install),
-                    ..Marks::default()
-                };
-            });
-        }
-    }
-}
-
-fn apply_endpoint(facts: &mut Facts, intent: &Intent, step: &SideStep) {
-    let wanted = intent.endpoint.address.to_string();
-    match step {
         SideStep::SetNames { node } => {
-            let unwanted = intent.endpoint.unwanted_names();
-            let names = intent.endpoint.wanted_names();
+            let unwanted = intent.unwanted_names();
+            let names = intent.wanted_names();
             edit_endpoint(facts, node, |known| {
                 let serving = known.serving.get_or_insert_default();
                 serving.names.retain(|name| !unwanted.contains(name));
@@ -272,30 +245,30 @@ fn apply_endpoint(facts: &mut Facts, intent: &Intent, step: &SideStep) {
                 Observed::Unknown => BTreeMap::default(),
             };
             facts.objects = Observed::Known(ObjectFacts {
-                kubeadm: wanted.clone(),
-                names: intent.endpoint.wanted_names(),
-                info: wanted.clone(),
+                kubeadm: endpoint(),
+                names: intent.wanted_names(),
+                info: endpoint(),
                 info_signed: true,
-                proxy: wanted,
+                proxy: endpoint(),
                 proxies,
                 serving_requests: BTreeSet::default(),
             });
         }
         SideStep::SetCarriers { node } => edit_endpoint(facts, node, |known| {
             for carrier in known.carriers.iter_mut().filter(|it| it.follows) {
-                carrier.value.clone_from(&wanted);
+                carrier.value = endpoint();
             }
         }),
         SideStep::RestartProxies { nodes, .. } => {
             facts.stray_proxies.retain(|it| !nodes.contains(it));
             if let Observed::Known(objects) = &mut facts.objects {
                 for node in nodes {
-                    objects.proxies.insert(node.clone(), wanted.clone());
+                    objects.proxies.insert(node.clone(), endpoint());
                 }
             }
         }
         SideStep::Renew { node } => {
-            let since = intent.endpoint.renewal.as_ref().map(|it| it.since_unix);
+            let since = intent.renewal().map(|it| it.since_unix);
             let known = facts.nodes.entry(node.clone()).or_default();
             known.oldest_issue_unix = Observed::Known(since);
             known.ended = Observed::Known(false);
@@ -305,28 +278,17 @@ fn apply_endpoint(facts: &mut Facts, intent: &Intent, step: &SideStep) {
                 objects.serving_requests.clear();
             }
         }
-        SideStep::Preflight { .. }
-        | SideStep::Install { .. }
-        | SideStep::ConfigureBalancer { .. }
-        | SideStep::CreateAuthority { .. }
-        | SideStep::Prepare { .. }
-        | SideStep::Finish { .. }
-        | SideStep::JoinWorker { .. }
-        | SideStep::ApplyManifests { .. }
-        | SideStep::UploadConfig { .. }
-        | SideStep::ConfigureNode { .. }
-        | SideStep::DeleteNode { .. }
-        | SideStep::Drain { .. }
-        | SideStep::TaintNode { .. }
-        | SideStep::StopNode { .. }
-        | SideStep::CheckStorage { .. }
-        | SideStep::Measure { .. }
-        | SideStep::TakeDown { .. }
-        | SideStep::StartNode { .. }
-        | SideStep::UntaintNode { .. }
-        | SideStep::HandOver { .. }
-        | SideStep::StopServing { .. }
-        | SideStep::Reset { .. } => {}
+        SideStep::Reset { node } => {
+            facts.dirty.remove(node);
+            edit(facts, node, |known, marks| {
+                known.etcd_running = Observed::Known(false);
+                *marks = Marks {
+                    preflight: std::mem::take(&mut marks.preflight),
+                    install: std::mem::take(&mut marks.install),
+                    ..Marks::default()
+                };
+            });
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 use super::*;
-use crate::fixtures::{NOW, joiner, three_healthy};
+use crate::model::*;
+use crate::testing::*;
 
 /// One row a rule: what is changed in a healthy cluster of three, and what must speak against adding.
 #[test]
@@ -18,66 +19,66 @@ fn each_rule_speaks() {
         ),
         (
             "voter not started",
-            |f| member(f).name = None,
+            |f| members_mut(f)[2].name = None,
             |w| matches!(w, WaitingOn::MemberNotStarted { .. }),
         ),
         (
             "voter with an empty name",
-            |f| member(f).name = Some(String::new()),
+            |f| members_mut(f)[2].name = Some(String::new()),
             |w| matches!(w, WaitingOn::MemberNotStarted { .. }),
         ),
         (
             "learner in the list",
-            |f| member(f).learner = true,
+            |f| members_mut(f)[2].learner = true,
             |w| matches!(w, WaitingOn::LearnerPresent { .. }),
         ),
         (
             "health unknown",
-            |f| member(f).health = Observed::Unknown,
+            |f| members_mut(f)[2].health = Observed::Unknown,
             |w| matches!(w, WaitingOn::MemberHealthUnknown { .. }),
         ),
         (
             "not serving",
-            |f| health(f).serving = false,
+            |f| health_mut(f, 2).serving = false,
             |w| matches!(w, WaitingOn::MemberNotServing { .. }),
         ),
         (
             "no leader",
-            |f| health(f).leader = 0,
+            |f| health_mut(f, 2).leader = 0,
             |w| matches!(w, WaitingOn::NoLeader { .. }),
         ),
         (
             "another leader",
-            |f| health(f).leader = 99,
+            |f| health_mut(f, 2).leader = 99,
             |w| matches!(w, WaitingOn::LeadersDisagree),
         ),
         (
             "another term",
-            |f| health(f).term = 99,
+            |f| health_mut(f, 2).term = 99,
             |w| matches!(w, WaitingOn::TermsDisagree),
         ),
         (
             "alarm",
-            |f| health(f).alarms.push("NOSPACE".into()),
+            |f| health_mut(f, 2).alarms.push("NOSPACE".into()),
             |w| matches!(w, WaitingOn::Alarm { .. }),
         ),
         (
             "lag",
-            |f| health(f).applied = 0,
+            |f| health_mut(f, 2).applied = 0,
             |w| matches!(w, WaitingOn::Lagging { .. }),
         ),
         (
             "large database",
-            |f| health(f).db_size = DEFAULT_DB_QUOTA / 100 * 81,
+            |f| health_mut(f, 2).db_size = DEFAULT_DB_QUOTA / 100 * 81,
             |w| matches!(w, WaitingOn::DatabaseNearQuota { .. }),
         ),
         (
             "one of three dead",
-            |f| health(f).serving = false,
+            |f| health_mut(f, 2).serving = false,
             |w| {
                 matches!(
                     w,
-                    WaitingOn::TargetUnsafe {
+                    WaitingOn::AddingRisksQuorum {
                         voters: 4,
                         healthy: 2,
                         needed: 3
@@ -97,14 +98,14 @@ fn each_rule_speaks() {
         ),
         (
             "peer URL in use",
-            |f| member(f).peer_url = joiner().peer_url,
+            |f| members_mut(f)[2].peer_url = joiner().peer_url,
             |w| matches!(w, WaitingOn::AlreadyVoter { .. }),
         ),
     ];
     for (what, break_it, expected) in rows {
-        let mut facts = three_healthy();
+        let mut facts = healthy(3);
         break_it(&mut facts);
-        let against = against_adding(&facts, &joiner(), NOW);
+        let against = addition_blockers(&facts, &joiner(), NOW);
         assert!(against.iter().any(expected), "{what}: {against:?}");
     }
 }
@@ -126,27 +127,27 @@ fn each_rule_speaks_against_removing() {
         ),
         (
             "another is not started",
-            |f| nth(f, 1).name = None,
+            |f| members_mut(f)[1].name = None,
             |w| matches!(w, WaitingOn::MemberNotStarted { .. }),
         ),
         (
             "another is a learner",
-            |f| nth(f, 1).learner = true,
+            |f| members_mut(f)[1].learner = true,
             |w| matches!(w, WaitingOn::LearnerPresent { .. }),
         ),
         (
             "another's health is unknown",
-            |f| nth(f, 1).health = Observed::Unknown,
+            |f| members_mut(f)[1].health = Observed::Unknown,
             |w| matches!(w, WaitingOn::MemberHealthUnknown { .. }),
         ),
         (
             "another does not serve",
-            |f| nth_health(f, 1).serving = false,
+            |f| health_mut(f, 1).serving = false,
             |w| matches!(w, WaitingOn::MemberNotServing { .. }),
         ),
         (
             "one of the two that stay is dead",
-            |f| nth_health(f, 1).serving = false,
+            |f| health_mut(f, 1).serving = false,
             |w| {
                 matches!(
                     w,
@@ -161,32 +162,32 @@ fn each_rule_speaks_against_removing() {
         (
             "the same with a target that is dead too",
             |f| {
-                nth_health(f, 1).serving = false;
-                nth(f, 2).health = Observed::Unknown;
+                health_mut(f, 1).serving = false;
+                members_mut(f)[2].health = Observed::Unknown;
             },
             |w| matches!(w, WaitingOn::WouldLoseQuorum { .. }),
         ),
         (
             "those that stay see different leaders",
-            |f| nth_health(f, 1).leader = 2,
+            |f| health_mut(f, 1).leader = 2,
             |w| matches!(w, WaitingOn::LeadersDisagree),
         ),
         (
             "or terms",
-            |f| nth_health(f, 1).term = 99,
+            |f| health_mut(f, 1).term = 99,
             |w| matches!(w, WaitingOn::TermsDisagree),
         ),
         (
             "one of them lags",
-            |f| nth_health(f, 1).applied = 0,
+            |f| health_mut(f, 1).applied = 0,
             |w| matches!(w, WaitingOn::Lagging { .. }),
         ),
         (
             "they follow the one that is dead",
             |f| {
-                nth(f, 2).health = Observed::Unknown;
-                nth_health(f, 0).leader = 3;
-                nth_health(f, 1).leader = 3;
+                members_mut(f)[2].health = Observed::Unknown;
+                health_mut(f, 0).leader = 3;
+                health_mut(f, 1).leader = 3;
             },
             |w| matches!(w, WaitingOn::LeaderGone),
         ),
@@ -206,96 +207,68 @@ fn each_rule_speaks_against_removing() {
         ),
     ];
     for (what, break_it, expected) in rows {
-        let mut facts = three_healthy();
-        let target = nth(&mut facts, 2).clone();
+        let mut facts = healthy(3);
+        let target = members_mut(&mut facts)[2].clone();
         break_it(&mut facts);
         let target = match &facts.etcd.list {
             MemberList::Known(members) => members.last().cloned().unwrap_or(target),
             MemberList::Unknown | MemberList::Conflict(_) => target,
         };
-        let against = against_removing(&facts, &target, NOW);
+        let against = removal_blockers(&facts, &target, NOW);
         assert!(against.iter().any(expected), "{what}: {against:?}");
     }
 }
 
 #[test]
 fn a_member_may_go_if_the_others_can_do_without_it() {
-    let mut facts = three_healthy();
-    let third = nth(&mut facts, 2).clone();
-    assert_eq!(against_removing(&facts, &third, NOW), vec![]);
+    let mut facts = healthy(3);
+    let third = members_mut(&mut facts)[2].clone();
+    assert_eq!(removal_blockers(&facts, &third, NOW), vec![]);
     // A dead one while the others are well, without the stability that it has ended itself.
-    nth(&mut facts, 2).health = Observed::Unknown;
+    members_mut(&mut facts)[2].health = Observed::Unknown;
     facts.etcd.stable_since = None;
-    let dead = nth(&mut facts, 2).clone();
-    assert_eq!(against_removing(&facts, &dead, NOW), vec![]);
+    let dead = members_mut(&mut facts)[2].clone();
+    assert_eq!(removal_blockers(&facts, &dead, NOW), vec![]);
     assert!(can_stop(facts.members(), &dead));
     // Two of five are dead: one after the other.
-    let mut facts = crate::fixtures::healthy(5);
-    nth(&mut facts, 3).health = Observed::Unknown;
-    nth(&mut facts, 4).health = Observed::Unknown;
-    let dead = nth(&mut facts, 4).clone();
-    assert_eq!(against_removing(&facts, &dead, NOW), vec![]);
-    let living = nth(&mut facts, 1).clone();
-    assert!(!against_removing(&facts, &living, NOW).is_empty());
+    let mut facts = healthy(5);
+    members_mut(&mut facts)[3].health = Observed::Unknown;
+    members_mut(&mut facts)[4].health = Observed::Unknown;
+    let dead = members_mut(&mut facts)[4].clone();
+    assert_eq!(removal_blockers(&facts, &dead, NOW), vec![]);
+    let living = members_mut(&mut facts)[1].clone();
+    assert!(!removal_blockers(&facts, &living, NOW).is_empty());
     // Of two, the one that stays cannot decide alone before the other is off the list.
-    let mut facts = crate::fixtures::healthy(2);
-    let second = nth(&mut facts, 1).clone();
-    assert_eq!(against_removing(&facts, &second, NOW), vec![]);
+    let mut facts = healthy(2);
+    let second = members_mut(&mut facts)[1].clone();
+    assert_eq!(removal_blockers(&facts, &second, NOW), vec![]);
     assert!(!can_stop(facts.members(), &second));
-}
-
-fn nth(facts: &mut Facts, at: usize) -> &mut Member {
-    match &mut facts.etcd.list {
-        MemberList::Known(members) => &mut members[at],
-        MemberList::Unknown | MemberList::Conflict(_) => panic!("fixture has a list"),
-    }
-}
-
-fn nth_health(facts: &mut Facts, at: usize) -> &mut MemberHealth {
-    match &mut nth(facts, at).health {
-        Observed::Known(health) => health,
-        Observed::Unknown => panic!("fixture has health"),
-    }
 }
 
 #[test]
 fn nothing_speaks_against_a_healthy_cluster() {
-    assert_eq!(against_adding(&three_healthy(), &joiner(), NOW), vec![]);
+    assert_eq!(addition_blockers(&healthy(3), &joiner(), NOW), vec![]);
 }
 
 #[test]
 fn a_single_voter_need_not_wait() {
-    let mut facts = three_healthy();
+    let mut facts = healthy(3);
     if let MemberList::Known(members) = &mut facts.etcd.list {
         members.truncate(1);
     }
     facts.etcd.stable_since = None;
-    assert_eq!(against_adding(&facts, &joiner(), NOW), vec![]);
-}
-
-fn member(facts: &mut Facts) -> &mut Member {
-    match &mut facts.etcd.list {
-        MemberList::Known(members) => &mut members[2],
-        MemberList::Unknown | MemberList::Conflict(_) => panic!("fixture has a list"),
-    }
-}
-
-fn health(facts: &mut Facts) -> &mut MemberHealth {
-    match &mut member(facts).health {
-        Observed::Known(health) => health,
-        Observed::Unknown => panic!("fixture has health"),
-    }
+    assert_eq!(addition_blockers(&facts, &joiner(), NOW), vec![]);
 }
 
 /// It serves as before, and may leave.
 #[test]
 fn a_large_database_holds_up_joins_only() {
-    let mut facts = three_healthy();
-    nth_health(&mut facts, 1).db_size = DEFAULT_DB_QUOTA;
+    let mut facts = healthy(3);
+    health_mut(&mut facts, 1).db_size = DEFAULT_DB_QUOTA;
     assert_eq!(healthy_voters(facts.members()), 3);
-    let third = nth(&mut facts, 2).clone();
-    assert_eq!(against_removing(&facts, &third, NOW), vec![]);
-    assert_eq!(against_adding(&facts, &joiner(), NOW).len(), 1);
-    nth_health(&mut facts, 1).db_quota = 4 * DEFAULT_DB_QUOTA;
-    assert_eq!(against_adding(&facts, &joiner(), NOW), vec![]);
+    let third = members_mut(&mut facts)[2].clone();
+    assert_eq!(removal_blockers(&facts, &third, NOW), vec![]);
+    assert_eq!(addition_blockers(&facts, &joiner(), NOW).len(), 1);
+    health_mut(&mut facts, 1).db_quota = 4 * DEFAULT_DB_QUOTA;
+    assert_eq!(addition_blockers(&facts, &joiner(), NOW), vec![]);
 }

@@ -1,0 +1,30 @@
+//! Controllers converge the cluster on its desired state, unless an exclusive operation is active. None of them changes etcd's
+//! membership, so their steps run in parallel.
+
+pub mod balancer;
+pub mod dead;
+pub mod images;
+mod limits;
+pub mod nodes;
+mod objects;
+pub mod orphaned_nodes;
+#[cfg(test)]
+mod tests;
+
+use crate::model::{Context, NodeName, SideStep};
+use std::collections::BTreeSet;
+
+/// The steps that bring nodes, load balancers and API objects to their desired state, as far as the concurrency limits allow.
+pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<SideStep> {
+    let Context { facts, intent, now } = cx;
+    let mut steps = nodes::steps(cx, out_of_balancers);
+    steps.extend(objects::steps(facts, intent));
+    steps.extend(balancer::verification(facts, intent));
+    steps.retain(|step| {
+        let subject = step.subject();
+        !facts.is_running(step.kind(), subject)
+            && facts.backoff(step.kind(), subject, now).is_none()
+            && (facts.failed(subject).is_none() || images::is_import(step))
+    });
+    limits::apply(facts, steps)
+}

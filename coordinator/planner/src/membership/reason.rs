@@ -1,0 +1,52 @@
+//! Explains why the membership lock is released before its change is complete, or why a member is dropped. Used for logs only.
+
+use super::join;
+use crate::model::{Change, ChangeKind, Facts, Intent, StepKind, Time, WaitingOn};
+use crate::safety;
+
+/// Why the change is undone: its member is removed from etcd, or its node is reset.
+pub fn undone(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> String {
+    let requested = intent.orphan_removal();
+    let requested = requested.is_some_and(|it| it.peer_url == change.peer_url);
+    let reason = match change.kind {
+        ChangeKind::Join => match join::failure(facts, intent, change, now) {
+            Some(failure) => return failure.to_string(),
+            None => "its join was interrupted",
+        },
+        ChangeKind::Found => "its disk is empty",
+        ChangeKind::DropGhost if facts.node(&change.node).connected => {
+            "no join was under way for its member, and no etcd runs on the node"
+        }
+        ChangeKind::DropGhost => "its member never started, and its agent is not connected",
+        ChangeKind::DropStray if !requested => {
+            "the member never started and belongs to no node of the cluster file"
+        }
+        ChangeKind::DropStray | ChangeKind::Leave | ChangeKind::Recover => {
+            "an operator requested it"
+        }
+    };
+    reason.to_owned()
+}
+
+/// Why the lock is released with the members unchanged.
+pub fn released(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> String {
+    let against = if change.kind == ChangeKind::Join {
+        let node = intent.node(&change.node);
+        node.map(|node| safety::addition_blockers(facts, node, now))
+    } else {
+        let failure = facts.trouble(StepKind::RemoveMember, &change.node);
+        if let Some(failure) = failure.filter(|it| it.given_up()) {
+            return format!("its removal failed: {}", failure.last_error);
+        }
+        if change.kind == ChangeKind::Leave && !intent.is_leaving(&change.node) {
+            return "its removal is no longer requested".to_owned();
+        }
+        let member = facts.member(&change.peer_url);
+        member.map(|member| safety::removal_blockers(facts, member, now))
+    };
+    let against: Vec<String> = against.iter().flatten().map(WaitingOn::to_string).collect();
+    match against.is_empty() {
+        true => "its member has started in the meantime".to_owned(),
+        false => against.join("; "),
+    }
+}

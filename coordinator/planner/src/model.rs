@@ -1,0 +1,27 @@
+//! The planner's inputs and outputs: observed facts, the desired state, steps and decisions. This layer contains no policy.
+
+mod address;
+mod decision;
+mod desired;
+mod etcd;
+mod facts;
+mod named;
+mod node;
+mod observed;
+mod operation;
+mod step;
+mod time;
+mod waiting;
+
+pub use address::*;
+pub use decision::*;
+pub use desired::*;
+pub use etcd::*;
+pub use facts::*;
+pub use named::*;
+pub use node::*;
+pub use observed::*;
+pub use operation::*;
+pub use step::*;
+pub use time::*;
+pub use waiting::*;

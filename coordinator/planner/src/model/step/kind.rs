@@ -1,0 +1,417 @@
+//! The kinds of steps, and the one table of their properties.
+
+use super::phase::Phase;
+use serde::{Deserialize, Serialize};
+
+/// Enough attempts to get past a transient error. A wrong configuration fails all of them.
+pub const MAX_ATTEMPTS: u32 = 3;
+/// About two minutes of retries. A probe changes nothing, and a slow control plane may be out of the load balancer for a minute.
+pub const MAX_PROBES: u32 = 12;
+/// How long add-ons may take to become ready.
+pub const MANIFEST_WAIT_SECONDS: u32 = 300;
+/// The timeout of `kubectl drain`.
+pub const DRAIN_SECONDS: u32 = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum StepKind {
+    Preflight,
+    Install,
+    ConfigureBalancer,
+    CreateAuthority,
+    Prepare,
+    Finish,
+    JoinWorker,
+    ApplyManifests,
+    ConfigureNode,
+    DeleteNode,
+    Reset,
+    Found,
+    AddMember,
+    StartMember,
+    PromoteMember,
+    RemoveMember,
+    SetNames,
+    Probe,
+    SetObjects,
+    SetCarriers,
+    RestartProxies,
+    Renew,
+    ApproveServing,
+    Drain,
+    HandOver,
+    StopServing,
+    TaintNode,
+    UntaintNode,
+    Recover,
+    StopNode,
+    StartNode,
+    CheckStorage,
+    Measure,
+    TakeDown,
+    UploadConfig,
+}
+
+/// How the planner and the engine treat one kind of step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Properties {
+    /// The name of the step in a plan.
+    pub action: &'static str,
+    /// The progress line while the step runs.
+    pub description: &'static str,
+    pub phase: Phase,
+    pub timeout_seconds: u32,
+    pub max_attempts: u32,
+    pub lost_when: LostWhen,
+    pub at_rest: AtRest,
+    /// The node does nothing else meanwhile. The other steps are short calls, usually on behalf of another node.
+    pub occupies_node: bool,
+    /// It is part of an etcd membership change.
+    pub changes_membership: bool,
+    /// It brings up a node or an add-on, and a permanent failure ends the operation at once.
+    pub fails_fast: bool,
+    /// It changes the facts that a rotation decides on.
+    pub moves_endpoint: bool,
+    /// It interrupts a serving control plane, so it runs on one at a time.
+    pub disrupts_control_plane: bool,
+    /// A controller may start it while a rotation is under way.
+    pub during_rotation: bool,
+    /// No operation waits for it.
+    pub background: bool,
+    /// It starts a control plane, possibly at rest. A permanent failure outlasts its operation, so that it is not retried at rest.
+    pub starts_control_plane: bool,
+    /// Its order carries `kubernetes.config`, and is outdated when that changes.
+    pub uses_kubeadm_config: bool,
+    /// It changes the API objects that refer to the endpoint.
+    pub writes_endpoint_objects: bool,
+    /// It is the last step of a node's join.
+    pub completes_join: bool,
+}
+
+/// When the engine stops waiting for the result of an order. Unless noted, it also stops once the order is overdue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LostWhen {
+    /// Only once the order is overdue, and only while its agent is connected.
+    OverdueWhileConnected,
+    /// As soon as the agent is silent, because a late run is harmless.
+    Silent,
+    /// Once the agent has been silent for longer than a busy machine would be. The step is safe to repeat at any time.
+    SilentForLong,
+    /// Once the agent is silent and the timeout has passed. Until then the order may still take effect.
+    SilentPastTimeout,
+    /// While the agent is disconnected, only once the operator has declared the node lost.
+    NodeGivenUp,
+}
+
+/// Whether a step may start while no operation is under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AtRest {
+    Never,
+    Always,
+    /// Only in a Kubernetes cluster.
+    OnKubeadm,
+    /// Only for an orphaned Node object.
+    ForOrphans,
+}
+
+/// A row of the table, with defaults in the remaining columns.
+const fn row(action: &'static str, phase: Phase, timeout_seconds: u32) -> Properties {
+    Properties {
+        action,
+        description: "",
+        phase,
+        timeout_seconds,
+        max_attempts: MAX_ATTEMPTS,
+        lost_when: LostWhen::OverdueWhileConnected,
+        at_rest: AtRest::Never,
+        occupies_node: false,
+        changes_membership: false,
+        fails_fast: false,
+        moves_endpoint: false,
+        disrupts_control_plane: false,
+        during_rotation: false,
+        background: false,
+        starts_control_plane: false,
+        uses_kubeadm_config: false,
+        writes_endpoint_objects: false,
+        completes_join: false,
+    }
+}
+
+impl StepKind {
+    #[rustfmt::skip]    pub fn brings_up(self) -> bool { self.properties().fails_fast } // TEMP
+    pub const fn properties(self) -> Properties {
+        match self {
+            StepKind::Preflight => Properties {
+                description: "examining the machine",
+                occupies_node: true,
+                ..row("preflight", Phase::Preflight, 90)
+            },
+            StepKind::Install => Properties {
+                description: "installing packages, binaries and images",
+                occupies_node: true,
+                ..row("install", Phase::Install, 1_800)
+            },
+            StepKind::ConfigureBalancer => Properties {
+                description: "configuring the load balancer",
+                at_rest: AtRest::Always,
+                occupies_node: true,
+                during_rotation: true,
+                ..row("load-balancer", Phase::Finish, 60)
+            },
+            StepKind::CreateAuthority => Properties {
+                description: "making the cluster's certificate authorities",
+                occupies_node: true,
+                ..row("authority", Phase::Prepare, 60)
+            },
+            // The timeout allows for pulling 200 MB of control plane images at a few Mbit/s.
+            StepKind::Prepare => Properties {
+                description: "preparing certificates and services ahead of the join",
+                occupies_node: true,
+                fails_fast: true,
+                uses_kubeadm_config: true,
+                ..row("prepare", Phase::Prepare, 900)
+            },
+            // Runs at rest because a new voter has no API server without it, and a learner may be waiting for the bootstrap node.
+            StepKind::Finish => Properties {
+                description: "waiting until the member serves",
+                at_rest: AtRest::OnKubeadm,
+                occupies_node: true,
+                fails_fast: true,
+                during_rotation: true,
+                starts_control_plane: true,
+                uses_kubeadm_config: true,
+                completes_join: true,
+                ..row("finish", Phase::Finish, 480)
+            },
+            StepKind::JoinWorker => Properties {
+                description: "joining as a worker",
+                occupies_node: true,
+                fails_fast: true,
+                uses_kubeadm_config: true,
+                completes_join: true,
+                ..row("join", Phase::Join, 480)
+            },
+            StepKind::ApplyManifests => Properties {
+                description: "applying add-on manifests",
+                fails_fast: true,
+                ..row("add-ons", Phase::Finish, MANIFEST_WAIT_SECONDS + 60)
+            },
+            StepKind::ConfigureNode => Properties {
+                description: "setting labels and taints",
+                ..row("labels", Phase::Finish, 60)
+            },
+            StepKind::DeleteNode => Properties {
+                description: "deleting the Node object",
+                lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::ForOrphans,
+                during_rotation: true,
+                background: true,
+                ..row("delete-node", Phase::Leave, 60)
+            },
+            StepKind::Reset => Properties {
+                description: "resetting the machine",
+                at_rest: AtRest::Always,
+                occupies_node: true,
+                during_rotation: true,
+                ..row("reset", Phase::Reset, 300)
+            },
+            StepKind::Found => Properties {
+                description: "forming the cluster of one",
+                occupies_node: true,
+                changes_membership: true,
+                fails_fast: true,
+                starts_control_plane: true,
+                uses_kubeadm_config: true,
+                ..row("init", Phase::Join, 480)
+            },
+            StepKind::AddMember => Properties {
+                description: "adding it to etcd as a learner",
+                lost_when: LostWhen::SilentPastTimeout,
+                changes_membership: true,
+                fails_fast: true,
+                ..row("add-learner", Phase::Join, 20)
+            },
+            // A late start is harmless, because etcd never readmits a removed member.
+            StepKind::StartMember => Properties {
+                description: "starting its etcd",
+                lost_when: LostWhen::Silent,
+                occupies_node: true,
+                changes_membership: true,
+                fails_fast: true,
+                ..row("start", Phase::Join, 60)
+            },
+            // The timeout is short so that a dead joiner is noticed. The step is repeated for as long as the joiner lives.
+            StepKind::PromoteMember => Properties {
+                description: "catching up, then promoting it to voter",
+                lost_when: LostWhen::SilentPastTimeout,
+                changes_membership: true,
+                ..row("promote", Phase::Join, 5)
+            },
+            StepKind::RemoveMember => Properties {
+                description: "removing it from etcd",
+                lost_when: LostWhen::SilentPastTimeout,
+                changes_membership: true,
+                ..row("remove", Phase::Leave, 20)
+            },
+            // kube-apiserver reloads its certificate within a minute.
+            StepKind::SetNames => Properties {
+                description: "setting the names of its serving certificate",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                moves_endpoint: true,
+                disrupts_control_plane: true,
+                during_rotation: true,
+                ..row("certificate", Phase::Endpoint, 150)
+            },
+            StepKind::Probe => Properties {
+                description: "proving that the endpoint leads to this cluster",
+                max_attempts: MAX_PROBES,
+                lost_when: LostWhen::SilentPastTimeout,
+                moves_endpoint: true,
+                during_rotation: true,
+                ..row("prove", Phase::Endpoint, 60)
+            },
+            // The timeout allows kube-controller-manager to sign the bootstrap tokens again.
+            StepKind::SetObjects => Properties {
+                description: "writing the endpoint into the cluster's objects",
+                lost_when: LostWhen::SilentPastTimeout,
+                moves_endpoint: true,
+                during_rotation: true,
+                writes_endpoint_objects: true,
+                ..row("objects", Phase::Endpoint, 120)
+            },
+            StepKind::SetCarriers => Properties {
+                description: "writing the endpoint into its kubeconfigs",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                moves_endpoint: true,
+                disrupts_control_plane: true,
+                during_rotation: true,
+                ..row("kubeconfigs", Phase::Endpoint, 120)
+            },
+            StepKind::RestartProxies => Properties {
+                description: "restarting kube-proxy with the endpoint",
+                lost_when: LostWhen::SilentPastTimeout,
+                moves_endpoint: true,
+                during_rotation: true,
+                writes_endpoint_objects: true,
+                ..row("kube-proxy", Phase::Endpoint, 180)
+            },
+            StepKind::Renew => Properties {
+                description: "renewing its certificates",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                disrupts_control_plane: true,
+                during_rotation: true,
+                ..row("renew", Phase::Renew, 300)
+            },
+            StepKind::ApproveServing => Properties {
+                description: "approving kubelets' serving certificates",
+                lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::Always,
+                during_rotation: true,
+                background: true,
+                ..row("approve", Phase::Finish, 30)
+            },
+            // kubectl's own timeout expires first, and the drain is then undone.
+            StepKind::Drain => Properties {
+                description: "moving its pods to other nodes",
+                lost_when: LostWhen::SilentPastTimeout,
+                during_rotation: true,
+                ..row("drain", Phase::Leave, DRAIN_SECONDS + 30)
+            },
+            // Holds clients a few times, for a second each.
+            StepKind::HandOver => Properties {
+                description: "handing etcd's leadership over",
+                lost_when: LostWhen::SilentForLong,
+                during_rotation: true,
+                ..row("hand-over", Phase::Leave, 20)
+            },
+            // The timeout covers a pod's grace period and the time that the kubelet takes to notice.
+            StepKind::StopServing => Properties {
+                description: "sending its clients elsewhere",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                disrupts_control_plane: true,
+                during_rotation: true,
+                ..row("stop", Phase::Leave, 120)
+            },
+            // Takes two writes for each pod. Retried for as long as the node is dead, since no operation depends on it.
+            StepKind::TaintNode => Properties {
+                description: "declaring the dead node out of service",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::Always,
+                during_rotation: true,
+                background: true,
+                ..row("out-of-service", Phase::Leave, 60)
+            },
+            StepKind::UntaintNode => Properties {
+                description: "putting the node back into service",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::Always,
+                during_rotation: true,
+                background: true,
+                ..row("in-service", Phase::Leave, 20)
+            },
+            // The timeout allows for copying the largest database at 20 MiB/s, and for etcd to read it.
+            StepKind::Recover => Properties {
+                description: "making a cluster of one from its data",
+                lost_when: LostWhen::NodeGivenUp,
+                occupies_node: true,
+                changes_membership: true,
+                ..row("recover", Phase::Join, 900)
+            },
+            // The timeout covers three grace periods and a systemd service. Never given up: a half-stopped cluster is useless.
+            StepKind::StopNode => Properties {
+                description: "stopping what it runs of the cluster",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentForLong,
+                at_rest: AtRest::Always,
+                occupies_node: true,
+                during_rotation: true,
+                ..row("stop", Phase::Stop, 300)
+            },
+            // A kubelet starts within kubeadm's own timeout, if at all.
+            StepKind::StartNode => Properties {
+                description: "starting what it runs of the cluster",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentForLong,
+                at_rest: AtRest::Always,
+                occupies_node: true,
+                during_rotation: true,
+                ..row("start", Phase::Start, 300)
+            },
+            // The check's own timeout, five minutes at most, expires first. No answer counts as a refusal, and is retried.
+            StepKind::CheckStorage => Properties {
+                description: "asking storage whether it can do without the node",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentPastTimeout,
+                during_rotation: true,
+                ..row("storage", Phase::Leave, 330)
+            },
+            // Lasts a few seconds longer than `TakeDown` at each end.
+            StepKind::Measure => Properties {
+                description: "measuring what clients notice",
+                max_attempts: 1,
+                lost_when: LostWhen::SilentPastTimeout,
+                during_rotation: true,
+                ..row("measure", Phase::Drill, 480)
+            },
+            // Two minutes of downtime at most, plus the time to recover. A missed drill is not repeated.
+            StepKind::TakeDown => Properties {
+                description: "taking it down for a while",
+                max_attempts: 1,
+                lost_when: LostWhen::SilentPastTimeout,
+                occupies_node: true,
+                during_rotation: true,
+                ..row("kill", Phase::Drill, 420)
+            },
+            StepKind::UploadConfig => Properties {
+                description: "updating kubeadm's ConfigMaps",
+                ..row("upload-config", Phase::Finish, 120)
+            },
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The phase that is displayed for a node.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    Waiting,
+    Preflight,
+    Install,
+    Prepare,
+    Join,
+    Finish,
+    Reset,
+    Endpoint,
+    Renew,
+    Stop,
+    Stopped,
+    Start,
+    Leave,
+    Drill,
+    Ready,
+    Failed,
+}
+
+impl Phase {
+    pub fn word(self) -> &'static str {
+        match self {
+            Phase::Waiting => "waiting",
+            Phase::Preflight => "preflight",
+            Phase::Install => "install",
+            Phase::Prepare => "prepare",
+            Phase::Join => "join",
+            Phase::Finish => "finish",
+            Phase::Reset => "reset",
+            Phase::Endpoint => "endpoint",
+            Phase::Renew => "renew",
+            Phase::Stop => "stop",
+            Phase::Stopped => "stopped",
+            Phase::Start => "start",
+            Phase::Leave => "leave",
+            Phase::Drill => "drill",
+            Phase::Ready => "ready",
+            Phase::Failed => "failed",
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Operations: procedures that the operator starts, and that have a beginning and an end.
+//!
+//! To add one, add its state as a variant of [`ActiveOperation`], implement `Operation` for that state in a new module here, and add the
+//! arm to `active`. An operation that works node by node implements [`Rollout`](crate::rollout::Rollout) too.
+
+pub mod drill;
+pub mod orphan_removal;
+mod recovery;
+mod removal;
+pub mod renewal;
+pub mod rotation;
+pub mod shutdown;
+
+use crate::model::{
+    ActiveOperation, ChangeKind, Context, Decision, Intent, Membership, NodeName, Outcome, Phase,
+    SideStep, WaitingOn,
+};
+use crate::progress::{self, Progress};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The logic of an operation, implemented on its stored state.
+pub(crate) trait Operation {
+    /// What the operation does in this round.
+    fn next(&self, cx: Context<'_>) -> Decision;
+
+    /// Whether nothing else may run meanwhile: no controller, and no membership change except the operation's own.
+    fn is_exclusive(&self) -> bool;
+
+    /// Whether a controller may start this step meanwhile.
+    fn allows_step(&self, _cx: Context<'_>, _step: &SideStep) -> bool {
+        true
+    }
+
+    /// Why a membership change of this kind may not begin meanwhile. A change that has begun is always completed.
+    fn change_blocker(&self, _kind: ChangeKind) -> Option<WaitingOn> {
+        None
+    }
+
+    /// Adds what the operation knows to the progress of the nodes.
+    fn report(
+        &self,
+        _cx: Context<'_>,
+        _planned: Planned<'_>,
+        _progress: &mut BTreeMap<NodeName, Progress>,
+    ) {
+    }
+
+    /// Whether the operation can go on. With `None`, the outcome depends on whether the cluster has reached its desired state.
+    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome>;
+}
+
+/// What a round has decided.
+#[derive(Clone, Copy)]
+pub(crate) struct Planned<'a> {
+    /// The operation's own decision.
+    pub decision: &'a Decision,
+    pub membership: &'a Membership,
+    /// The steps of the operation and of the controllers.
+    pub steps: &'a [SideStep],
+}
+
+/// The only place that dispatches on the kind of operation.
+pub(crate) fn active(intent: &Intent) -> &dyn Operation {
+    match &intent.operation {
+        None => &NoOperation,
+        Some(ActiveOperation::Recovery(it)) => it,
+        Some(ActiveOperation::Shutdown(it)) => it,
+        Some(ActiveOperation::Drill(it)) => it,
+        Some(ActiveOperation::Rotation(it)) => it,
+        Some(ActiveOperation::Renewal(it)) => it,
+        Some(ActiveOperation::Removal(it)) => it,
+        Some(ActiveOperation::OrphanRemoval(it)) => it,
+    }
+}
+
+/// Leaves the cluster to the controllers.
+struct NoOperation;
+
+impl Operation for NoOperation {
+    fn next(&self, _: Context<'_>) -> Decision {
+        Decision::default()
+    }
+
+    fn is_exclusive(&self) -> bool {
+        false
+    }
+
+    fn outcome(&self, _: Context<'_>, _: Planned<'_>) -> Option<Outcome> {
+        None
+    }
+}
+
+impl Planned<'_> {
+    /// Stuck on the `failed` nodes if there are any, no step starts or runs, and the operation is not otherwise `progressing`.
+    fn outcome<'a>(
+        self,
+        cx: Context<'_>,
+        progressing: bool,
+        failed: impl IntoIterator<Item = &'a NodeName>,
+    ) -> Outcome {
+        let failed: Vec<NodeName> = failed.into_iter().cloned().collect();
+        if progressing
+            || !self.steps.is_empty()
+            || !cx.facts.running.is_empty()
+            || failed.is_empty()
+        {
+            Outcome::Working
+        } else {
+            Outcome::Stuck(failed)
+        }
+    }
+
+    /// The outcome of an operation that removes an etcd member.
+    fn removal_outcome(self, cx: Context<'_>) -> Outcome {
+        let locked = cx.facts.change.is_some() || matches!(self.membership, Membership::Begin(..));
+        self.outcome(cx, locked, BTreeSet::from_iter(cx.facts.failed_nodes()))
+    }
+
+    /// The outcome of an operation that replaces certificates.
+    fn certificate_outcome(self, cx: Context<'_>) -> Outcome {
+        let reconnecting = |wait: &WaitingOn| matches!(wait, WaitingOn::Reconnecting(_));
+        let progressing =
+            self.decision.advance.is_some() || self.decision.waits.iter().any(reconnecting);
+        self.outcome(cx, progressing, cx.facts.failed_nodes())
+    }
+
+    /// Shows what the operation waits for on the nodes that have nothing else to report.
+    fn report_waits(self, progress: &mut BTreeMap<NodeName, Progress>) {
+        let waits = progress::join(&self.decision.waits);
+        for node in progress.values_mut() {
+            if node.phase == Phase::Ready && node.detail.is_empty() {
+                node.detail.clone_from(&waits);
+            }
+        }
+    }
+}

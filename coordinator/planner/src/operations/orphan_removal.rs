@@ -1,0 +1,28 @@
+//! Removes an orphaned etcd member at the operator's request. [`crate::membership::orphans`] makes the change, as it does for the orphans
+//! that are removed automatically; this operation waits for its end.
+
+use super::{Operation, Planned};
+use crate::model::{Advance, Context, Decision, Facts, Member, Outcome, Stray};
+
+impl Operation for Stray {
+    fn next(&self, cx: Context<'_>) -> Decision {
+        Decision {
+            advance: is_gone(cx.facts, self).then_some(Advance::Complete),
+            ..Decision::default()
+        }
+    }
+
+    fn is_exclusive(&self) -> bool {
+        false
+    }
+
+    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+        Some(planned.removal_outcome(cx))
+    }
+}
+
+/// Whether the member is no longer listed and the membership lock has been released.
+pub fn is_gone(facts: &Facts, orphan: &Stray) -> bool {
+    let unlisted = |members: &[Member]| members.iter().all(|it| it.id != orphan.member);
+    facts.change.is_none() && facts.member_list().is_ok_and(unlisted)
+}

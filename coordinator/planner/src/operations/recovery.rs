@@ -1,0 +1,123 @@
+//! Recovers from a permanent loss of quorum, or restores a snapshot. One survivor becomes the only member of the cluster.
+//!
+//! ```text
+//!   every other member is stopped or declared lost ─> the survivor forms a single-member cluster ─> complete
+//! ```
+//!
+//! The recovery holds the membership lock throughout, so that no member is added. Afterwards the other survivors are reset and join as
+//! new nodes.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Operation, Planned};
+use crate::membership;
+use crate::model::{
+    Advance, Context, Decision, Membership, MembershipStep, NodeIntent, NodeName, Observed,
+    Outcome, Recovery, SideStep, StepKind, WaitingOn,
+};
+use crate::rollout::{self, Batch, NodeState, Rollout};
+use std::collections::BTreeSet;
+
+impl Operation for Recovery {
+    fn next(&self, cx: Context<'_>) -> Decision {
+        if let Some(running) = membership::running(cx.facts) {
+            return Decision::change(running);
+        }
+        if self.made {
+            let complete = is_sole_member(cx, self);
+            let waits = Vec::from_iter((!complete).then_some(WaitingOn::MemberListUnknown));
+            return Decision {
+                advance: complete.then_some(Advance::Complete),
+                ..Decision::change(Membership::Wait(waits))
+            };
+        }
+        let stopping = rollout::next(&StopOthers(self), cx);
+        if stopping.is_complete() {
+            return Decision::change(force_new_cluster(cx, &self.node));
+        }
+        Decision {
+            steps: stopping.steps,
+            ..Decision::change(Membership::Wait(stopping.waits))
+        }
+    }
+
+    fn is_exclusive(&self) -> bool {
+        true
+    }
+
+    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+        let progressing =
+            !matches!(planned.membership, Membership::Wait(_)) || planned.decision.is_complete();
+        Some(planned.outcome(
+            cx,
+            progressing,
+            BTreeSet::from_iter(cx.facts.failed_nodes()),
+        ))
+    }
+}
+
+/// Stops all other members, so that they cannot form the old quorum again. That includes one that was declared lost and returns.
+struct StopOthers<'a>(&'a Recovery);
+
+impl Rollout for StopOthers<'_> {
+    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+        vec![
+            cx.intent
+                .members()
+                .filter(|it| it.name != self.0.node)
+                .collect(),
+        ]
+    }
+
+    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+        let (name, known) = (&node.name, cx.facts.node(&node.name));
+        // A node that was reset or never prepared has nothing that could start, and would refuse the order.
+        let stays_down = self.0.stopped.contains(name) || cx.facts.is_clean(name);
+        match known.etcd_running {
+            _ if !known.connected && self.0.gone.contains(name) => NodeState::Done,
+            _ if !known.connected => NodeState::Blocked(WaitingOn::Offline(name.clone())),
+            Observed::Unknown => NodeState::Blocked(WaitingOn::StateUnknown(name.clone())),
+            Observed::Known(false) if stays_down => NodeState::Done,
+            Observed::Known(_) => NodeState::Pending,
+        }
+    }
+
+    fn admission_blocker(&self, cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+        unavailable(cx, StepKind::StopServing, &node.name)
+    }
+
+    fn act(&self, _: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+        let node = node.name.clone();
+        Some(Decision::run([SideStep::StopServing { node }]))
+    }
+}
+
+fn force_new_cluster(cx: Context<'_>, node: &NodeName) -> Membership {
+    if !cx.facts.node(node).connected {
+        return Membership::Wait(vec![WaitingOn::Offline(node.clone())]);
+    }
+    match unavailable(cx, StepKind::Recover, node) {
+        Some(wait) => Membership::Wait(vec![wait]),
+        None => Membership::Continue(MembershipStep::Recover { node: node.clone() }),
+    }
+}
+
+/// Why the node cannot take this step now.
+fn unavailable(cx: Context<'_>, kind: StepKind, node: &NodeName) -> Option<WaitingOn> {
+    let busy = cx
+        .facts
+        .busy(node)
+        .then(|| WaitingOn::StateUnknown(node.clone()));
+    cx.facts.backoff(kind, node, cx.now).or(busy)
+}
+
+/// Whether the survivor is observed to be the only member. An unstarted learner that was added since is an orphan, which is removed later.
+fn is_sole_member(cx: Context<'_>, recovery: &Recovery) -> bool {
+    let Some(node) = cx.intent.node(&recovery.node) else {
+        return false;
+    };
+    let members = cx.facts.members().iter();
+    let counted: Vec<_> = members.filter(|it| !it.learner || it.started()).collect();
+    matches!(counted.as_slice(), [only] if only.peer_url == node.peer_url && !only.learner)
+}

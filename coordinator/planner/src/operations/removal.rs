@@ -1,0 +1,262 @@
+//! Removes a node from the cluster, or replaces it.
+//!
+//! ```text
+//!   the replacement serves ─> out of the load balancers ─> drain ─> connections end ─> transfer etcd leadership
+//!     ─> stop serving ─> remove the etcd member ─> reset ─> delete the Node object ─> complete
+//! ```
+//!
+//! If the operator has declared the node dead, the steps that would run on it are skipped.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Operation, Planned};
+use crate::health::{self, Presence, presence};
+use crate::membership::{removal, restart};
+use crate::model::{
+    Balancing, Context, Decision, Distribution, Facts, Intent, Leaving, Member, NodeIntent,
+    NodeName, Observed, Outcome, Phase, SideStep, Skill, StepKind, WaitingOn,
+};
+use crate::progress::{self, Progress};
+use crate::rollout::{self, Batch, CONNECTIONS_END_MS, NodeState, Rollout, attempt};
+use crate::safety;
+use std::collections::BTreeMap;
+
+impl Operation for Leaving {
+    fn next(&self, cx: Context<'_>) -> Decision {
+        let mut decision = rollout::next(self, cx);
+        // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable.
+        if removal::awaited_replacement(cx.facts, cx.intent, self, cx.now).is_none() {
+            decision.out_of_balancers.insert(self.node.clone());
+        }
+        decision
+            .steps
+            .extend(restart::step(cx.facts, cx.intent, cx.now));
+        decision
+    }
+
+    fn is_exclusive(&self) -> bool {
+        false
+    }
+
+    /// A step that is running or has failed permanently is reported in preference.
+    fn report(
+        &self,
+        cx: Context<'_>,
+        planned: Planned<'_>,
+        progress: &mut BTreeMap<NodeName, Progress>,
+    ) {
+        let mut running = cx.facts.running.of(&self.node.0);
+        if running.any(|run| run.subject == self.node) || cx.facts.failed(&self.node).is_some() {
+            return;
+        }
+        let waits = match planned.decision.membership {
+            Some(_) => planned.membership.waits(),
+            None => &planned.decision.waits,
+        };
+        progress.insert(
+            self.node.clone(),
+            Progress::new(Phase::Leave, progress::join(waits)),
+        );
+    }
+
+    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+        Some(planned.removal_outcome(cx))
+    }
+}
+
+impl Rollout for Leaving {
+    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+        rollout::one_at_a_time(cx.intent.node(&self.node))
+    }
+
+    /// The node stays in the load balancers for as long as its replacement is awaited.
+    fn state(&self, cx: Context<'_>, _: &NodeIntent) -> NodeState {
+        match removal::awaited_replacement(cx.facts, cx.intent, self, cx.now) {
+            Some(replacement) => NodeState::Blocked(WaitingOn::ReplacementPending(replacement)),
+            None => NodeState::Pending,
+        }
+    }
+
+    /// The health of the other members is checked later, by the rules for removing an etcd member.
+    fn admission_blocker(&self, cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+        match presence(cx.facts, node) {
+            _ if self.reset => None,
+            Presence::Away if !self.dead => Some(WaitingOn::NodeLost(node.name.clone())),
+            Presence::Unknown => Some(WaitingOn::StateUnknown(node.name.clone())),
+            Presence::Away | Presence::Here | Presence::Clean => None,
+        }
+    }
+
+    fn leaves_balancers(&self, _: Context<'_>, _: &NodeIntent) -> bool {
+        true
+    }
+
+    fn needs_drain(&self, cx: Context<'_>, node: &NodeIntent) -> bool {
+        !self.drained && has_node_object(cx.intent, node) && is_live(self, cx.facts, node)
+    }
+
+    fn checks_storage(&self, _: &NodeIntent) -> bool {
+        !self.without_storage
+    }
+
+    fn act(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+        let teardown = Teardown {
+            removal: self,
+            cx,
+            node,
+        };
+        teardown
+            .remove_member()
+            .or_else(|| teardown.reset())
+            .or_else(|| teardown.delete_node_object())
+    }
+}
+
+/// Whether the node can be reached and still holds a part of the cluster.
+fn is_live(removal: &Leaving, facts: &Facts, node: &NodeIntent) -> bool {
+    !removal.reset && presence(facts, node) == Presence::Here
+}
+
+fn has_node_object(intent: &Intent, node: &NodeIntent) -> bool {
+    intent.distribution == Distribution::Kubeadm && node.runs_workloads()
+}
+
+/// The stages after the drain. Each returns `None` when it is finished or does not apply.
+struct Teardown<'a> {
+    removal: &'a Leaving,
+    cx: Context<'a>,
+    node: &'a NodeIntent,
+}
+
+impl Teardown<'_> {
+    fn remove_member(&self) -> Option<Decision> {
+        let Context { facts, intent, now } = self.cx;
+        if !self.node.member {
+            return None;
+        }
+        if let Err(wait) = facts.member_list() {
+            return Some(Decision::wait([wait]));
+        }
+        let request = || Decision::change(removal::begin(facts, intent, self.node, now));
+        if facts.change.is_some() {
+            // The change that holds the lock completes first. If it is this removal, storage has agreed already.
+            return Some(request());
+        }
+        let member = facts.member(&self.node.peer_url)?;
+        self.stop_serving(member)
+            .or_else(|| Decision::blocked_by(safety::removal_blockers(facts, member, now)))
+            .or_else(|| Some(self.after_storage_check(request())))
+    }
+
+    /// Gives the clients of a serving member time to finish, and then sends them elsewhere.
+    fn stop_serving(&self, member: &Member) -> Option<Decision> {
+        let Context { facts, intent, now } = self.cx;
+        if !is_live(self.removal, facts, self.node) {
+            return None;
+        }
+        let (name, known) = (&self.node.name, facts.node(&self.node.name));
+        let stop = || self.disrupt(vec![SideStep::StopServing { node: name.clone() }]);
+        // A terminating API server is not ready but answers for some seconds. Without its etcd member it would answer with errors.
+        if facts.is_running(StepKind::StopServing, name) {
+            return Some(stop());
+        }
+        let serving = match intent.distribution {
+            Distribution::Etcd => &known.etcd_running,
+            Distribution::Kubeadm => &known.api_ready,
+        };
+        if restart::starts(facts, name) || *serving == Observed::Unknown {
+            return Some(Decision::wait([WaitingOn::StateUnknown(name.clone())]));
+        }
+        if serving.is(&false) {
+            return None;
+        }
+        self.wait_for_connections()
+            .or_else(|| Decision::blocked_by(safety::removal_blockers(facts, member, now)))
+            .or_else(|| self.transfer_leadership(member))
+            .or_else(|| safety::can_stop(facts.members(), member).then(stop))
+    }
+
+    /// The storage check runs during this wait, so that the two delays overlap.
+    fn wait_for_connections(&self) -> Option<Decision> {
+        let Context { facts, intent, now } = self.cx;
+        let elapsed_ms = facts.out_since.map_or(0, |since| now.since(since));
+        (intent.balancing == Balancing::Managed && elapsed_ms < CONNECTIONS_END_MS).then(|| {
+            self.after_storage_check(Decision::wait([WaitingOn::ConnectionsDraining {
+                node: self.node.name.clone(),
+                remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
+            }]))
+        })
+    }
+
+    /// Moves the leadership to the most up-to-date other voter, if the member itself reports that it leads: its own view is the most
+    /// recent. Every voter takes part, because each has clients whose writes would be lost while there is no leader.
+    fn transfer_leadership(&self, member: &Member) -> Option<Decision> {
+        let Context { facts, intent, .. } = self.cx;
+        member.health.known().filter(|it| it.leader == member.id)?;
+        let applied = |it: &&Member| it.health.known().map(|health| health.applied);
+        let others = facts.members().iter().filter(|it| it.id != member.id);
+        let transferee = others.filter(|it| safety::able(it)).max_by_key(applied)?;
+        let voters = facts.members().iter().filter(|it| !it.learner);
+        let steps: Vec<SideStep> = voters
+            .filter_map(|voter| intent.by_peer_url(&voter.peer_url))
+            .map(|node| SideStep::HandOver {
+                node: node.name.clone(),
+                leader: member.id,
+                heir: transferee.id,
+            })
+            .collect();
+        let too_old = steps
+            .iter()
+            .filter_map(|step| facts.too_old(step.subject(), Skill::HandOver));
+        Some(Decision::blocked_by(too_old).unwrap_or_else(|| self.disrupt(steps)))
+    }
+
+    fn reset(&self) -> Option<Decision> {
+        let node = self.node.name.clone();
+        is_live(self.removal, self.cx.facts, self.node)
+            .then(|| self.disrupt(vec![SideStep::Reset { node }]))
+    }
+
+    /// The step also runs on every serving control plane that has a marker for the node's labels, since that marker must not apply to a
+    /// later node of the same name.
+    fn delete_node_object(&self) -> Option<Decision> {
+        let Teardown { removal, cx, node } = *self;
+        if !has_node_object(cx.intent, node) {
+            return None;
+        }
+        // For a dead worker this is the only step, so the storage check has not run yet.
+        let unchecked = !node.member && !removal.reset && !removal.deleted;
+        let delete = |via: NodeName| {
+            let steps = vec![SideStep::DeleteNode {
+                node: node.name.clone(),
+                via,
+                unwritten: false,
+            }];
+            if unchecked {
+                self.disrupt(steps)
+            } else {
+                attempt(cx, steps)
+            }
+        };
+        let has_marker = |peer: &&NodeIntent| {
+            let markers = cx.facts.node(&peer.name).marks.known();
+            peer.name != node.name
+                && health::is_usable(cx.facts, cx.intent, peer)
+                && markers.is_some_and(|it| it.configured.contains_key(&node.name))
+        };
+        match cx.intent.members().find(has_marker) {
+            Some(peer) => Some(delete(peer.name.clone())),
+            None => (!removal.deleted).then(|| rollout::via_peer(cx, node, delete)),
+        }
+    }
+
+    /// Starts steps that take the node down.
+    fn disrupt(&self, steps: Vec<SideStep>) -> Decision {
+        self.after_storage_check(attempt(self.cx, steps))
+    }
+
+    fn after_storage_check(&self, decision: Decision) -> Decision {
+        rollout::after_storage_check(self.removal, self.cx, self.node, decision)
+    }
+}

@@ -1,0 +1,149 @@
+//! Renewals whose orders fail, and those that come too late.
+
+use crate::model::*;
+use crate::round;
+use crate::testing::*;
+
+/// Three control planes, of which these are to get certificates that are issued at 100 s or later.
+fn renewing(nodes: &[&str]) -> (Facts, Intent) {
+    let mut intent = intent(3);
+    intent.distribution = Distribution::Kubeadm;
+    intent.operation = Some(ActiveOperation::Renewal(Renewal {
+        since_unix: 100,
+        nodes: nodes.iter().copied().map(name).collect(),
+    }));
+    (healthy(3), intent)
+}
+
+#[test]
+fn renewals_go_one_by_one() {
+    let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
+    let current = |facts: &Facts| decide(facts, &intent, NOW);
+    assert!(
+        !current(&facts).is_complete() && current(&facts).steps.is_empty(),
+        "unknown"
+    );
+    for node in facts.nodes.values_mut() {
+        node.oldest_issue_unix = Observed::Known(Some(99));
+    }
+    assert_eq!(
+        current(&facts).steps,
+        vec![SideStep::Renew { node: name("n1") }]
+    );
+    facts.running = vec![running("n1", StepKind::Renew)].into();
+    assert!(current(&facts).steps.is_empty(), "never two at once");
+    facts.running.clear();
+    node_mut(&mut facts, "n1").oldest_issue_unix = Observed::Known(Some(100));
+    assert_eq!(
+        current(&facts).steps,
+        vec![SideStep::Renew { node: name("n2") }]
+    );
+    let mut restarted = facts.clone();
+    restarted.nodes.insert(name("n3"), unheard_node());
+    let decision = current(&restarted);
+    assert_eq!(
+        (decision.steps, decision.waits),
+        (vec![], vec![WaitingOn::Reconnecting(name("n3"))])
+    );
+    node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
+    assert!(
+        current(&facts).steps.is_empty(),
+        "only while the others serve"
+    );
+    for node in facts.nodes.values_mut() {
+        node.oldest_issue_unix = Observed::Known(Some(101));
+    }
+    assert!(current(&facts).is_complete());
+}
+
+#[test]
+fn new_files_alone_are_no_renewal() {
+    let (mut facts, intent) = renewing(&["n1", "n2"]);
+    for node in facts.nodes.values_mut() {
+        node.oldest_issue_unix = Observed::Known(Some(100));
+    }
+    let failed = failure("n1", StepKind::Renew, 1);
+    facts.troubles = vec![failed].into();
+    let decision = decide(&facts, &intent, NOW);
+    let again = vec![SideStep::Renew { node: name("n1") }];
+    assert_eq!((decision.steps, decision.advance), (again, None));
+}
+
+/// Three members whose certificates were issued at 99 s and have ended; nobody tells who is a member.
+fn ended() -> (Facts, Intent) {
+    let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
+    facts.etcd.list = MemberList::Unknown;
+    for node in facts.nodes.values_mut() {
+        node.api_ready = Observed::Known(false);
+        node.oldest_issue_unix = Observed::Known(Some(99));
+        node.ended = Observed::Known(true);
+    }
+    (facts, intent)
+}
+
+#[test]
+fn members_whose_certificates_have_ended_do_not_wait_for_each_other() {
+    let (mut facts, intent) = ended();
+    // Only the first is alone with its new ones.
+    for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
+        let decision = decide(&facts, &intent, NOW);
+        let step = SideStep::Renew { node: name(node) };
+        assert_eq!((decision.steps, decision.waits), (vec![step], vec![]));
+        let lacks = super::lacks_quorum(&facts, &intent, &name(node));
+        assert_eq!(lacks, lacks_quorum, "{node}");
+        facts.running = vec![running(node, StepKind::Renew)].into();
+        let decision = decide(&facts, &intent, NOW);
+        assert_eq!(decision.steps, vec![], "never two at once");
+        facts.running.clear();
+        let known = node_mut(&mut facts, node);
+        known.oldest_issue_unix = Observed::Known(Some(100));
+        known.ended = Observed::Known(false);
+    }
+    assert!(decide(&facts, &intent, NOW).is_complete());
+}
+
+/// Its disk is full, say: two of three serve without it.
+#[test]
+fn one_that_cannot_be_renewed_does_not_keep_the_others_from_serving() {
+    let (mut facts, intent) = ended();
+    facts.troubles = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
+    for node in ["n2", "n3"] {
+        let decision = decide(&facts, &intent, NOW);
+        assert_eq!(decision.steps, [SideStep::Renew { node: name(node) }]);
+        let known = node_mut(&mut facts, node);
+        known.oldest_issue_unix = Observed::Known(Some(100));
+        known.ended = Observed::Known(false);
+    }
+    let round = round::next(&facts, &intent, NOW);
+    assert!(!round.operation.is_complete());
+    assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
+}
+
+/// Only what is seen to have ended counts, and it goes ahead of those that would wait for it.
+#[test]
+fn whoever_still_serves_waits_for_the_others() {
+    let step = |facts: &Facts, intent: &Intent| {
+        let decision = decide(facts, intent, NOW);
+        (decision.steps, decision.waits)
+    };
+    let (mut facts, intent) = ended();
+    for n in ["n1", "n2"] {
+        node_mut(&mut facts, n).ended = Observed::Known(false);
+    }
+    let third = SideStep::Renew { node: name("n3") };
+    assert_eq!(step(&facts, &intent), (vec![third], vec![]));
+    node_mut(&mut facts, "n3").ended = Observed::Unknown;
+    let wait = WaitingOn::ApiNotReady(name("n2"));
+    assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
+
+    // By our clock all have ended, which is wrong: the first one serves.
+    let (mut facts, intent) = ended();
+    facts.etcd.list = healthy(3).etcd.list;
+    for node in facts.nodes.values_mut() {
+        node.api_ready = Observed::Known(true);
+    }
+    node_mut(&mut facts, "n2").api_ready = Observed::Unknown;
+    node_mut(&mut facts, "n2").ended = Observed::Unknown;
+    let wait = WaitingOn::ApiNotReady(name("n2"));
+    assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
+}

@@ -1,0 +1,206 @@
+//! Updates every endpoint reference: API objects, then control planes one at a time, then workers in batches, then kube-proxy.
+//!
+//! kube-proxy starts early if only administrators' kubeconfigs are left, because its new pods take longer than those do.
+
+use super::control_planes::Update;
+use crate::health::{self, reachable};
+use crate::model::{
+    CarrierFacts, Context, Decision, Distribution, Facts, Intent, NodeIntent, NodeName,
+    ObjectFacts, Observed, SideStep, StepKind, WaitingOn,
+};
+use crate::rollout::{self, Batch, NodeState, Rollout};
+use std::collections::BTreeSet;
+
+/// The fewest kubelets that restart at once. A fault in the new address shows on a few nodes before it reaches all.
+const MIN_BATCH: usize = 10;
+/// A large cluster is updated in this many batches, because each batch costs rounds that look at all nodes.
+const BATCHES: usize = 20;
+/// Each kubelet that starts lists its pods and all Services.
+const MAX_BATCH: usize = 100;
+/// The suffix of `admin.conf` and `super-admin.conf`. Nothing restarts when they change.
+const ADMIN_KUBECONFIG: &str = "admin.conf";
+
+pub(super) fn update(cx: Context<'_>) -> Decision {
+    let Context { facts, intent, .. } = cx;
+    if intent.distribution == Distribution::Etcd {
+        return Decision::default(); // only the certificates refer to the endpoint
+    }
+    update_objects(cx).then(|| {
+        let control_planes = Update {
+            is_current: |facts, intent, node| node_is_current(facts, intent, &node.name),
+            step: |node| SideStep::SetCarriers { node },
+        };
+        let workers = update_workers(cx);
+        let restarts = |node: &NodeIntent| needs_restart(facts, intent, &node.name);
+        let no_restarts =
+            workers.is_idle() && !reachable::members(facts, intent).into_iter().any(restarts);
+        let mut decision = rollout::next(&control_planes, cx).then(|| workers);
+        if decision.is_idle() || no_restarts {
+            decision.merge(restart_proxies(cx));
+        }
+        decision
+    })
+}
+
+pub(super) fn update_objects(cx: Context<'_>) -> Decision {
+    match &cx.facts.objects {
+        _ if cx.intent.distribution == Distribution::Etcd => Decision::default(),
+        Observed::Unknown => Decision::wait([WaitingOn::ObjectsUnknown]),
+        Observed::Known(objects) if objects_are_current(objects, cx.intent) => Decision::default(),
+        Observed::Known(_) => via_api(cx, StepKind::SetObjects, |via| SideStep::SetObjects { via }),
+    }
+}
+
+fn objects_are_current(objects: &ObjectFacts, intent: &Intent) -> bool {
+    let wanted = intent.endpoint.address.to_string();
+    let names = intent.wanted_names();
+    let unwanted = intent.unwanted_names();
+    objects.kubeadm == wanted
+        && names.is_subset(&objects.names)
+        && unwanted.is_disjoint(&objects.names)
+        && (!has_info(objects) || (objects.info == wanted && objects.info_signed))
+        && (objects.proxy.is_empty() || objects.proxy == wanted)
+}
+
+/// Some take cluster-info away, as it is readable by everybody. Then there is nothing that could be signed either.
+pub fn has_info(objects: &ObjectFacts) -> bool {
+    !objects.info.is_empty() || objects.info_signed
+}
+
+/// The node's references to another address than the endpoint, or `None` if they are unknown.
+fn outdated<'a>(
+    facts: &'a Facts,
+    intent: &Intent,
+    node: &NodeName,
+) -> Option<impl Iterator<Item = &'a CarrierFacts>> {
+    let wanted = intent.endpoint.address.to_string();
+    let references = facts.node(node).endpoint.known()?.carriers.iter();
+    Some(references.filter(move |it| it.follows && it.value != wanted))
+}
+
+/// Whether all of the node's references are up to date, or `None` if that is unknown.
+pub(super) fn node_is_current(facts: &Facts, intent: &Intent, node: &NodeName) -> Option<bool> {
+    Some(outdated(facts, intent, node)?.next().is_none())
+}
+
+/// Whether a controller or the kubelet, which starts kube-proxy's pod, may have yet to restart on this control plane.
+fn needs_restart(facts: &Facts, intent: &Intent, node: &NodeName) -> bool {
+    outdated(facts, intent, node)
+        .is_none_or(|mut all| all.any(|it| !it.place.ends_with(ADMIN_KUBECONFIG)))
+}
+
+fn batch_size(nodes: usize) -> usize {
+    (nodes / BATCHES).clamp(MIN_BATCH, MAX_BATCH)
+}
+
+/// Updates the workers in a sliding window: a new step starts whenever one ends.
+fn update_workers(cx: Context<'_>) -> Decision {
+    let Context { facts, intent, .. } = cx;
+    let mut decision = rollout::next(&Workers, cx);
+    let running = facts
+        .running
+        .iter()
+        .filter(|run| run.kind == StepKind::SetCarriers);
+    let mut free = running.count()..batch_size(intent.nodes.len());
+    decision
+        .steps
+        .retain(|step| facts.is_running(step.kind(), step.subject()) || free.next().is_some());
+    if !decision.steps.is_empty() {
+        decision.waits.clear();
+    }
+    decision
+}
+
+struct Workers;
+
+impl Rollout for Workers {
+    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+        vec![reachable::workers(cx.facts, cx.intent)]
+    }
+
+    /// The step writes the files first and restarts the kubelet afterwards, so a node is not done while its step runs.
+    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+        let running = cx.facts.is_running(StepKind::SetCarriers, &node.name);
+        let current = node_is_current(cx.facts, cx.intent, &node.name);
+        NodeState::of(node, current.map(|current| current && !running))
+    }
+
+    fn admission_blocker(&self, _: Context<'_>, _: &NodeIntent) -> Option<WaitingOn> {
+        None
+    }
+
+    fn act(&self, _: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+        let node = node.name.clone();
+        Some(Decision::run([SideStep::SetCarriers { node }]))
+    }
+}
+
+/// A pod without a mark is as kubeadm made it: right until the endpoint first moves, and on a node that was away then.
+fn proxy_is_outdated(
+    facts: &Facts,
+    intent: &Intent,
+    node: &NodeName,
+    held: &str,
+    wanted: &str,
+) -> bool {
+    let rotation = intent.rotation();
+    let moves = rotation.is_some_and(|it| it.other.is_some() && !it.rolling_back);
+    match held {
+        "" => moves || facts.behind.contains(node),
+        held => held != wanted,
+    }
+}
+
+/// Restarts one batch of the kube-proxy pods on reachable nodes that use another address.
+fn restart_proxies(cx: Context<'_>) -> Decision {
+    let Context { facts, intent, .. } = cx;
+    let Some(objects) = facts.objects.known().filter(|it| !it.proxy.is_empty()) else {
+        return Decision::default();
+    };
+    let wanted = intent.endpoint.address.to_string();
+    let reachable = BTreeSet::from_iter(reachable::nodes(facts, intent));
+    let nodes: BTreeSet<NodeName> = objects
+        .proxies
+        .iter()
+        .filter(|(node, address)| {
+            let outdated = proxy_is_outdated(facts, intent, node, address, &wanted);
+            reachable.contains(*node) && (outdated || facts.stray_proxies.contains(*node))
+        })
+        .map(|(node, _)| node.clone())
+        .take(batch_size(intent.nodes.len()))
+        .collect();
+    if nodes.is_empty() {
+        return Decision::default();
+    }
+    via_api(cx, StepKind::RestartProxies, |via| {
+        SideStep::RestartProxies { via, nodes }
+    })
+}
+
+/// Runs the step on a control plane. One that is already running such a step is chosen again, so that no second one begins it: a control
+/// plane is briefly not known to serve after its own kubeconfigs have changed.
+fn via_api(cx: Context<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> SideStep) -> Decision {
+    let Context { facts, intent, .. } = cx;
+    let running = facts
+        .running
+        .iter()
+        .find(|run| run.kind == kind && facts.node(&run.on).connected);
+    match running
+        .map(|run| run.on.clone())
+        .or_else(|| health::api_member(facts, intent))
+    {
+        Some(via) => Decision::run([step(via)]),
+        None => Decision::wait([WaitingOn::NoHealthyMember]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn batches_grow_with_the_cluster_within_bounds() {
+        assert_eq!(
+            [3, 200, 1_000, 10_000].map(super::batch_size),
+            [10, 10, 50, 100]
+        );
+    }
+}

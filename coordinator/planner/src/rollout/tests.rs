@@ -1,0 +1,193 @@
+//! Each stage is tested with a reboot, which uses all of them.
+
+use super::*;
+use crate::model::*;
+use crate::testing::*;
+use std::collections::BTreeSet;
+
+#[derive(Default)]
+struct Reboot {
+    drained: BTreeSet<NodeName>,
+    rebooted: BTreeSet<NodeName>,
+}
+
+impl Rollout for Reboot {
+    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+        one_at_a_time(cx.intent.members())
+    }
+
+    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+        let known = cx.facts.node(&node.name);
+        if !known.connected {
+            return NodeState::Blocked(WaitingOn::Offline(node.name.clone()));
+        }
+        let rebooted = self.rebooted.contains(&node.name);
+        NodeState::of(node, known.marks.known().map(|_| rebooted))
+    }
+
+    fn leaves_balancers(&self, _: Context<'_>, _: &NodeIntent) -> bool {
+        true
+    }
+
+    fn needs_drain(&self, _: Context<'_>, node: &NodeIntent) -> bool {
+        !self.drained.contains(&node.name)
+    }
+
+    fn act(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+        let node = node.name.clone();
+        Some(attempt(cx, vec![SideStep::StopServing { node }]))
+    }
+
+    fn health_blockers(&self, cx: Context<'_>, batch: &[&NodeIntent]) -> Vec<WaitingOn> {
+        let not_ready = batch
+            .iter()
+            .filter(|it| !cx.facts.node(&it.name).node_ready.is(&true));
+        not_ready
+            .map(|it| WaitingOn::NodeNotReady(it.name.clone()))
+            .collect()
+    }
+
+    fn put_back(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+        wait_for_balancers(cx, node, Backend::Listed)
+    }
+}
+
+/// The control planes n1 to n3, behind the load balancer n8.
+fn cluster() -> (Facts, Intent) {
+    let (mut facts, mut intent) = (healthy(3), intent(3));
+    intent.distribution = Distribution::Kubeadm;
+    intent.nodes.push(balancer(8));
+    facts.nodes.insert(name("n8"), prepared_node());
+    for node in facts.nodes.values_mut() {
+        node.node_ready = Observed::Known(true);
+    }
+    set_backends(&mut facts, &["n1", "n2", "n3"]);
+    (facts, intent)
+}
+
+fn set_backends(facts: &mut Facts, nodes: &[&str]) {
+    node_mut(facts, "n8").balancer = Observed::Known(BalancerFacts {
+        running: true,
+        current: true,
+        members: nodes.iter().copied().map(name).collect(),
+        ..BalancerFacts::default()
+    });
+}
+
+/// The decision on one line, such as "out(n1) Drain(n1)".
+fn summary(reboot: &Reboot, facts: &Facts, intent: &Intent) -> String {
+    let decision = next(reboot, context(facts, intent, NOW));
+    let out = decision
+        .out_of_balancers
+        .iter()
+        .map(|it| format!("out({it})"));
+    let steps = decision
+        .steps
+        .iter()
+        .map(|it| format!("{:?}({})", it.kind(), it.subject()));
+    let waits = decision.waits.iter().map(|it| {
+        format!("{it:?}")
+            .replace("NodeName(\"", "")
+            .replace("\")", "")
+    });
+    let complete = decision.is_complete().then(|| "complete".to_owned());
+    Vec::from_iter(out.chain(steps).chain(waits).chain(complete)).join(" ")
+}
+
+#[test]
+fn a_node_goes_through_every_stage_before_the_next_one_begins() {
+    type Row = (fn(&mut Facts, &mut Reboot), &'static str);
+    let rounds: [Row; 7] = [
+        (|_, _| {}, "out(n1) BalancerOutdated(n8)"),
+        (|f, _| set_backends(f, &["n2", "n3"]), "out(n1) Drain(n1)"),
+        (
+            |_, r| r.drained = [name("n1")].into(),
+            "out(n1) StopServing(n1)",
+        ),
+        (
+            |f, r| {
+                r.rebooted = [name("n1")].into();
+                node_mut(f, "n1").node_ready = Observed::Known(false);
+            },
+            "NodeNotReady(n1)",
+        ),
+        (
+            |f, _| node_mut(f, "n1").node_ready = Observed::Known(true),
+            "BalancerOutdated(n8)",
+        ),
+        (
+            |f, _| set_backends(f, &["n1", "n2", "n3"]),
+            "out(n2) BalancerOutdated(n8)",
+        ),
+        (
+            |_, r| r.rebooted = ["n1", "n2", "n3"].map(name).into(),
+            "complete",
+        ),
+    ];
+    let ((mut facts, intent), mut reboot) = (cluster(), Reboot::default());
+    for (change, expected) in rounds {
+        change(&mut facts, &mut reboot);
+        assert_eq!(summary(&reboot, &facts, &intent), expected);
+    }
+}
+
+#[test]
+fn each_rule_holds_back_the_drain() {
+    type Row = (fn(&mut Facts, &mut Intent), &'static str);
+    let rows: [Row; 9] = [
+        (|_, _| {}, "out(n2) Drain(n2)"),
+        (
+            |f, _| f.running.push(running("n3", StepKind::Renew)),
+            "OneAtATime(n3)",
+        ),
+        (
+            |f, _| node_mut(f, "n3").api_ready = Observed::Unknown,
+            "ApiNotReady(n3)",
+        ),
+        (|f, _| node_mut(f, "n1").connected = false, "Offline(n1)"),
+        (
+            |f, _| node_mut(f, "n1").marks = Observed::Unknown,
+            "out(n2) Drain(n2) StateUnknown(n1)",
+        ),
+        (
+            |f, _| node_mut(f, "n8").balancer = Observed::Unknown,
+            "BalancerOutdated(n8)",
+        ),
+        (
+            |_, i| i.storage = true,
+            "out(n2) CheckStorage(n2) StorageCheckPending(n2)",
+        ),
+        (
+            |f, _| f.running.push(running_via("n1", StepKind::Drain, "n2")),
+            "out(n2)",
+        ),
+        (
+            |f, _| {
+                f.troubles
+                    .push(failure("n2", StepKind::Install, MAX_ATTEMPTS))
+            },
+            "out(n2)",
+        ),
+    ];
+    let reboot = Reboot {
+        rebooted: [name("n1")].into(),
+        ..Reboot::default()
+    };
+    for (change, expected) in rows {
+        let (mut facts, mut intent) = cluster();
+        set_backends(&mut facts, &["n1", "n3"]);
+        change(&mut facts, &mut intent);
+        assert_eq!(summary(&reboot, &facts, &intent), expected);
+    }
+}
+
+#[test]
+fn a_skipped_node_keeps_the_rollout_from_completing() {
+    let (mut facts, intent) = cluster();
+    node_mut(&mut facts, "n1").marks = Observed::Unknown;
+    let reboot = Reboot {
+        rebooted: ["n2", "n3"].map(name).into(),
+        ..Reboot::default()
+    };
+    assert_eq!(summary(&reboot, &facts, &intent), "StateUnknown(n1)");
+}

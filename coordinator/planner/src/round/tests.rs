@@ -1,0 +1,386 @@
+//! Scenarios of whole rounds.
+// A test that matches one variant fails on all others, new ones too.
+#![allow(clippy::wildcard_enum_match_arm)]
+
+mod invariants;
+
+use crate::membership::join::{JOINER_DOWN_MS, JOINER_SILENT_MS, JOINER_SYNC_MS};
+use crate::membership::{orphans::AFTER_MS, reason};
+use crate::model::*;
+use crate::testing::*;
+use crate::{predict, round};
+
+fn fresh(members: usize) -> (Facts, Intent) {
+    let mut facts = Facts::default();
+    for n in 1..=members {
+        facts.nodes.insert(name(&format!("n{n}")), fresh_node());
+    }
+    (facts, intent(members))
+}
+
+/// Two voters and a prepared third node.
+fn two_and_a_joiner() -> (Facts, Intent) {
+    let mut facts = healthy(2);
+    facts.nodes.insert(name("n3"), prepared_node());
+    (facts, intent(3))
+}
+
+fn joining(stage: Option<Member>, started: bool) -> (Facts, Intent) {
+    let (mut facts, intent) = two_and_a_joiner();
+    if let (MemberList::Known(members), Some(member)) = (&mut facts.etcd.list, stage) {
+        members.push(member);
+    }
+    facts.change = Some(Change {
+        kind: ChangeKind::Join,
+        node: name("n3"),
+        peer_url: peer_url(3),
+        since: Time(NOW.0 - 1_000),
+        started,
+    });
+    (facts, intent)
+}
+
+#[test]
+fn a_fresh_cluster_is_planned_to_its_end() {
+    for members in [1, 2, 3, 5, 7] {
+        let (facts, intent) = fresh(members);
+        let stages = predict::unroll(&facts, &intent, NOW);
+        assert_eq!(
+            kinds(&stages[0].side),
+            vec![StepKind::Preflight; members],
+            "all at once"
+        );
+        assert_eq!(
+            kinds(&stages[1].side),
+            vec![StepKind::Install; members],
+            "all at once"
+        );
+        let voters: Vec<usize> = stages.iter().filter_map(|stage| stage.voters).collect();
+        assert_eq!(
+            voters,
+            (1..=members).collect::<Vec<_>>(),
+            "one voter after the other"
+        );
+    }
+}
+
+#[test]
+fn the_first_join_does_not_wait_for_the_others_to_be_prepared() {
+    let (mut facts, intent) = two_and_a_joiner();
+    facts.nodes.insert(name("n3"), fresh_node());
+    facts.nodes.insert(name("n4"), prepared_node());
+    let mut wish = intent;
+    wish.nodes.push(node_intent(4));
+    match round::next(&facts, &wish, NOW).membership {
+        Membership::Begin(change, MembershipStep::Add { .. }) => {
+            assert_eq!(change.node, name("n4"))
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn one_fatal_preflight_stops_installs_everywhere() {
+    let (mut facts, intent) = fresh(3);
+    for (at, node) in facts.nodes.values_mut().enumerate() {
+        if at == 0 {
+            node.preflight_fatal.push("Port-2379: in use".into());
+        } else if let Observed::Known(marks) = &mut node.marks {
+            marks.preflight = Digest("p".into());
+        }
+    }
+    let round = round::next(&facts, &intent, NOW);
+    assert_eq!(round.side, vec![], "nothing is touched");
+    assert!(matches!(round.outcome, Outcome::Stuck(nodes) if nodes == vec![name("n1")]));
+}
+
+#[test]
+fn a_join_goes_step_by_step() {
+    let (facts, intent) = joining(None, false);
+    let next = |facts: &Facts| round::next(facts, &intent, NOW).membership;
+    assert!(matches!(
+        next(&facts),
+        Membership::Continue(MembershipStep::Add { .. })
+    ));
+
+    let (facts, _) = joining(Some(learner(3, false)), false);
+    assert!(matches!(
+        next(&facts),
+        Membership::Continue(MembershipStep::Start { member: 3, .. })
+    ));
+
+    let (facts, _) = joining(Some(learner(3, false)), true);
+    assert!(matches!(
+        next(&facts),
+        Membership::Continue(MembershipStep::Promote { member: 3, .. })
+    ));
+
+    let (facts, _) = joining(Some(voter(3)), true);
+    assert_eq!(next(&facts), Membership::Complete(name("n3")));
+}
+
+#[test]
+fn a_dead_joiner_is_removed_reset_and_may_join_again() {
+    let (mut facts, intent) = joining(Some(learner(3, false)), true);
+    let dead = node_mut(&mut facts, "n3");
+    dead.connected = false;
+    dead.heard = Time(NOW.0 - JOINER_SILENT_MS + 1);
+    let patient = round::next(&facts, &intent, NOW).membership;
+    assert!(
+        matches!(
+            patient,
+            Membership::Continue(MembershipStep::Promote { .. })
+        ),
+        "{patient:?}"
+    );
+
+    let later = NOW.plus(1);
+    match round::next(&facts, &intent, later).membership {
+        Membership::Continue(MembershipStep::Remove {
+            member: 3,
+            peer_url: url,
+            ..
+        }) => assert_eq!(url, peer_url(3)),
+        other => panic!("{other:?}"),
+    }
+    if let MemberList::Known(members) = &mut facts.etcd.list {
+        members.pop();
+    }
+    assert_eq!(
+        round::next(&facts, &intent, later).membership,
+        Membership::Abandon(name("n3"))
+    );
+
+    // What the loop does with Abandon; then the machine comes back.
+    facts.change = None;
+    facts.dirty.insert(name("n3"));
+    facts.nodes.insert(name("n3"), prepared_node());
+    let round = round::next(&facts, &intent, later);
+    assert_eq!(round.side, vec![SideStep::Reset { node: name("n3") }]);
+    assert!(
+        matches!(round.membership, Membership::Wait(reasons) if reasons == vec![WaitingOn::NotPrepared(name("n3"))])
+    );
+}
+
+/// Its etcd may be starting, and its agent looks for the coordinator that was restarted.
+#[test]
+fn a_joiner_that_may_yet_return_is_not_dead() {
+    let (mut facts, intent) = joining(Some(learner(3, false)), true);
+    facts.nodes.insert(name("n3"), unheard_node());
+    let next = |ms: u64| round::next(&facts, &intent, NOW.plus(ms)).membership;
+    let early = next(RECONNECT_WITHIN_MS - 1);
+    assert!(
+        matches!(early, Membership::Continue(MembershipStep::Promote { .. })),
+        "{early:?}"
+    );
+    let late = next(RECONNECT_WITHIN_MS);
+    assert!(
+        matches!(late, Membership::Continue(MembershipStep::Remove { .. })),
+        "{late:?}"
+    );
+}
+
+/// Its machine was cleaned or came back empty within the time that silence is forgiven.
+#[test]
+fn a_joiner_without_its_etcd_is_removed() {
+    let (mut facts, intent) = joining(Some(learner(3, true)), true);
+    let down = node_mut(&mut facts, "n3");
+    down.etcd_running = Observed::Known(false);
+    down.etcd_down_since = Some(Time(NOW.0 - JOINER_DOWN_MS + 1));
+    let patient = round::next(&facts, &intent, NOW).membership;
+    assert!(
+        matches!(
+            patient,
+            Membership::Continue(MembershipStep::Promote { .. })
+        ),
+        "{patient:?}"
+    );
+    let gone = round::next(&facts, &intent, NOW.plus(1)).membership;
+    assert!(
+        matches!(
+            gone,
+            Membership::Continue(MembershipStep::Remove { member: 3, .. })
+        ),
+        "{gone:?}"
+    );
+}
+
+/// It answers nobody until it has a large database: for long, and not without end.
+#[test]
+fn a_joiner_that_receives_its_data_is_waited_for() {
+    let (mut facts, intent) = joining(Some(learner(3, false)), true);
+    let joiner = node_mut(&mut facts, "n3");
+    joiner.etcd_running = Observed::Known(false);
+    let begun = facts.change.as_ref().map_or(NOW, |change| change.since);
+    for (ms, waited_for) in [(JOINER_SYNC_MS - 1, true), (JOINER_SYNC_MS, false)] {
+        let next = round::next(&facts, &intent, begun.plus(ms)).membership;
+        let promotes = matches!(next, Membership::Continue(MembershipStep::Promote { .. }));
+        assert_eq!(promotes, waited_for, "{next:?}");
+    }
+}
+
+#[test]
+fn a_voter_that_failed_right_after_its_promotion_is_not_removed() {
+    let mut broken = voter(3);
+    broken.health = Observed::Unknown;
+    let (mut facts, intent) = joining(Some(broken), true);
+    node_mut(&mut facts, "n3").connected = false;
+    let membership = round::next(&facts, &intent, NOW.plus(10 * JOINER_SILENT_MS)).membership;
+    assert!(matches!(membership, Membership::Wait(_)), "{membership:?}");
+}
+
+#[test]
+fn nobody_joins_while_another_is_unhealthy() {
+    let (mut facts, intent) = two_and_a_joiner();
+    if let MemberList::Known(members) = &mut facts.etcd.list {
+        members[1].health = Observed::Unknown;
+    }
+    match round::next(&facts, &intent, NOW).membership {
+        Membership::Wait(reasons) => {
+            assert!(
+                reasons.contains(&WaitingOn::MemberHealthUnknown { name: "n2".into() }),
+                "{reasons:?}"
+            );
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
+    let (mut facts, intent) = two_and_a_joiner();
+    let node = node_mut(&mut facts, "n3");
+    node.marks = Observed::Known(Marks::default());
+    if let MemberList::Known(members) = &mut facts.etcd.list {
+        let mut ghost = learner(3, false);
+        ghost.seen_since = NOW;
+        members.push(ghost);
+    }
+    let wait = round::next(&facts, &intent, NOW.plus(AFTER_MS - 1)).membership;
+    assert!(matches!(wait, Membership::Wait(_)), "{wait:?}");
+    let drop = round::next(&facts, &intent, NOW.plus(AFTER_MS)).membership;
+    assert!(
+        matches!(&drop, Membership::Begin(change, MembershipStep::Remove { .. }) if change.kind == ChangeKind::DropGhost),
+        "{drop:?}"
+    );
+    node_mut(&mut facts, "n3").etcd_running = Observed::Unknown;
+    let unsure = round::next(&facts, &intent, NOW.plus(AFTER_MS)).membership;
+    assert!(
+        matches!(unsure, Membership::Wait(_)),
+        "unknown is not dead: {unsure:?}"
+    );
+}
+
+/// It was added between the joiner's turn and its addition: with the slot taken it could never be removed.
+#[test]
+fn a_foreign_learner_ends_a_join_that_has_added_nobody() {
+    let mut stray = learner(9, false);
+    stray.seen_since = NOW;
+    let (mut facts, intent) = joining(Some(stray), false);
+    let back = round::next(&facts, &intent, NOW).membership;
+    assert_eq!(back, Membership::Release(name("n3")));
+    facts.change = None;
+    let wait = round::next(&facts, &intent, NOW).membership;
+    assert!(matches!(wait, Membership::Wait(_)), "{wait:?}");
+    let drop = round::next(&facts, &intent, NOW.plus(AFTER_MS)).membership;
+    assert!(
+        matches!(&drop, Membership::Begin(_, MembershipStep::Remove { peer_url: gone, .. }) if *gone == peer_url(9)),
+        "{drop:?}"
+    );
+}
+
+/// Its disk was lost after the authorities were made: the slot is given back, so that they can be made again.
+#[test]
+fn a_founder_that_comes_back_empty_begins_anew() {
+    type Row = (&'static str, fn(&mut NodeFacts), bool);
+    let rows: [Row; 5] = [
+        ("empty", |_| {}, true),
+        (
+            "its authorities are there",
+            |n| {
+                n.marks = Observed::Known(Marks {
+                    authority: true,
+                    ..Marks::default()
+                });
+            },
+            false,
+        ),
+        ("not told yet", |n| n.marks = Observed::Unknown, false),
+        (
+            "etcd runs there",
+            |n| n.etcd_running = Observed::Known(true),
+            false,
+        ),
+        (
+            "whether etcd runs is not known",
+            |n| n.etcd_running = Observed::Unknown,
+            false,
+        ),
+    ];
+    for (what, change, anew) in rows {
+        let mut facts = Facts {
+            founder: Some(name("n1")),
+            change: Some(lock(ChangeKind::Found, 1)),
+            ..Facts::default()
+        };
+        let mut node = fresh_node();
+        change(&mut node);
+        facts.nodes.insert(name("n1"), node);
+        let membership = round::next(&facts, &intent(3), NOW).membership;
+        assert_eq!(
+            membership == Membership::Abandon(name("n1")),
+            anew,
+            "{what}: {membership:?}"
+        );
+    }
+}
+
+#[test]
+fn a_second_cluster_is_never_formed() {
+    // The first one is on record but cannot be seen.
+    let mut facts = healthy(3);
+    facts.etcd = EtcdFacts::default();
+    facts.nodes.insert(name("n4"), prepared_node());
+    let round = round::next(&facts, &intent(4), NOW);
+    assert!(
+        matches!(round.membership, Membership::Wait(_)),
+        "{:?}",
+        round.membership
+    );
+    assert!(!kinds(&round.side).contains(&StepKind::CreateAuthority));
+}
+
+#[test]
+fn the_load_balancer_follows_its_members() {
+    let (mut facts, mut wish) = two_and_a_joiner();
+    wish.balancing = Balancing::Managed;
+    wish.distribution = Distribution::Etcd;
+    let mut lb = node_intent(8);
+    (lb.member, lb.balancer) = (false, true);
+    wish.nodes.push(lb);
+    let mut node = prepared_node();
+    node.balancer = Observed::Known(BalancerFacts::default());
+    facts.nodes.insert(name("n8"), node);
+    let steps = round::next(&facts, &wish, NOW).side;
+    let expected = SideStep::ConfigureBalancer {
+        node: name("n8"),
+        members: [name("n1"), name("n2")].into(),
+    };
+    assert!(steps.contains(&expected), "{steps:?}");
+}
+
+#[test]
+fn a_released_lock_and_a_dropped_learner_have_a_reason() {
+    let (facts, intent) = joining(Some(learner(9, false)), false);
+    let change = facts.change.as_ref().expect("a join");
+    let reason = reason::released(&facts, &intent, change, NOW);
+    assert!(reason.contains(&peer_url(9)), "{reason}");
+
+    let (mut facts, intent) = joining(Some(learner(3, true)), true);
+    let joiner = node_mut(&mut facts, "n3");
+    joiner.etcd_down_since = Some(NOW);
+    let change = facts.change.as_ref().expect("a join");
+    let later = NOW.plus(JOINER_DOWN_MS);
+    let reason = reason::undone(&facts, &intent, change, later);
+    assert_eq!(reason, "its etcd was started but has not run for 30 s");
+}

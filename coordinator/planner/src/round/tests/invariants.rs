@@ -1,0 +1,151 @@
+//! What holds in every round, whatever the facts are.
+
+use crate::model::*;
+use crate::testing::*;
+use crate::{round, safety};
+use proptest::prelude::*;
+
+prop_compose! {
+    fn any_member(n: usize)(
+        started in prop::bool::weighted(0.8),
+        is_learner in prop::bool::weighted(0.2),
+        known in prop::bool::weighted(0.8),
+        serving in prop::bool::weighted(0.8),
+        leader in prop::sample::select(vec![0u64, 1, 1, 1, 2]),
+        term in prop::sample::select(vec![5u64, 5, 5, 6]),
+        applied in prop::sample::select(vec![5_000u64, 5_000, 4_990, 10]),
+    ) -> Member {
+        let mut member = voter(n);
+        member.learner = is_learner;
+        member.name = started.then(|| format!("n{n}"));
+        member.health = if known {
+            Observed::Known(MemberHealth { serving, leader, term, applied, db_size: 1, db_quota: 100, alarms: vec![] })
+        } else {
+            Observed::Unknown
+        };
+        member
+    }
+}
+
+prop_compose! {
+    fn any_facts()(
+        members in (any_member(1), any_member(2), any_member(3), 0usize..=3),
+        stable in prop::option::of(0u64..NOW.0),
+        slot in prop::option::of((3usize..=4, any::<bool>())),
+        connected in prop::collection::vec(prop::bool::weighted(0.8), 4),
+        silent_ms in 0u64..20_000,
+        membership_order in prop::bool::weighted(0.1),
+        dirty in any::<bool>(),
+    ) -> Facts {
+        let (a, b, c, many) = members;
+        let list: Vec<Member> = [a, b, c].into_iter().take(many).collect();
+        let mut facts = Facts { founder: Some(name("n1")), ..Facts::default() };
+        facts.etcd.list = if list.is_empty() { MemberList::Unknown } else { MemberList::Known(list) };
+        facts.etcd.stable_since = stable.map(Time);
+        for n in 1..=4usize {
+            let mut node = if n <= 3 { member_node(n == 1) } else { prepared_node() };
+            node.connected = connected[n - 1];
+            node.heard = if node.connected { NOW } else { Time(NOW.0 - silent_ms) };
+            facts.nodes.insert(name(&format!("n{n}")), node);
+        }
+        facts.change = slot.map(|(n, started)| Change {
+            kind: ChangeKind::Join,
+            node: name(&format!("n{n}")),
+            peer_url: peer_url(n),
+            since: Time(NOW.0 - 2_000),
+            started,
+        });
+        if membership_order {
+            facts.running.push(running_via("n1", StepKind::AddMember, "n4"));
+        }
+        if dirty {
+            facts.dirty.insert(name("n4"));
+        }
+        facts
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(4_000))]
+
+    #[test]
+    fn rounds_keep_the_invariants(
+        facts in any_facts(),
+        leaves in prop::option::of((1usize..=4, any::<bool>(), any::<bool>(), any::<bool>())),
+        leaving_slot in any::<bool>(),
+    ) {
+        let (mut facts, mut intent) = (facts, intent(4));
+        intent.operation = leaves.map(|(n, dead, drained, same)| {
+            let removal = removal(&format!("n{n}"));
+            let successor = same.then(|| removal.node.clone());
+            ActiveOperation::Removal(Leaving { dead, drained, successor, ..removal })
+        });
+        facts.formed = leaves.is_some();
+        if let Some(change) = facts.change.as_mut().filter(|_| leaving_slot) {
+            change.kind = ChangeKind::Leave;
+        }
+        let round = round::next(&facts, &intent, NOW);
+        let order = match &round.membership {
+            Membership::Begin(_, step) => {
+                prop_assert!(facts.change.is_none(), "begins while the slot is held");
+                Some(step)
+            }
+            Membership::Continue(step) => {
+                prop_assert!(facts.change.is_some(), "goes on without the slot");
+                Some(step)
+            }
+            _ => None,
+        };
+        if order.is_some() {
+            prop_assert!(facts.running.is_empty(), "two membership orders at once");
+        }
+        match order {
+            Some(MembershipStep::Add { node, expected_voters, .. }) => {
+                let members = facts.members();
+                prop_assert!(members.iter().all(|m| !m.learner && m.started()), "adds beside a learner or an unstarted member");
+                prop_assert_eq!(safety::healthy_voters(members), members.len());
+                prop_assert_eq!(expected_voters.len(), members.len());
+                prop_assert!(!facts.dirty.contains(node) || facts.change.is_some(), "adds a node that must be reset");
+            }
+            Some(MembershipStep::Remove { node, via, member, voter: None, .. }) => {
+                prop_assert!(facts.members().iter().any(|m| m.id == *member && m.learner), "removes a voter");
+                prop_assert!(node != via || facts.members().len() > 1);
+            }
+            Some(MembershipStep::Remove { node, via, member, voter: Some(voter), .. }) => {
+                prop_assert!(intent.is_leaving(node), "removes a voter without an operator's word");
+                prop_assert_ne!(node, via);
+                let members = facts.members();
+                let voters = members.iter().filter(|m| !m.learner).count();
+                let others = safety::able_others(members, *member);
+                prop_assert!(safety::quorum::can_remove(voters, others), "costs the quorum");
+                prop_assert!(members.iter().all(|m| !m.learner), "removes beside a learner");
+                prop_assert_eq!(voter.expected_voters.len(), voters);
+            }
+            Some(MembershipStep::Recover { .. }) => prop_assert!(false, "gives up the quorum without a recovery"),
+            Some(MembershipStep::Found { .. }) => prop_assert!(facts.members().is_empty(), "forms a second cluster"),
+            Some(MembershipStep::Start { .. } | MembershipStep::Promote { .. }) | None => {}
+        }
+        for step in &round.side {
+            let on = step.nodes().0;
+            let leaves = intent.is_leaving(on);
+            let made_again = facts.formed && step.kind() == StepKind::CreateAuthority;
+            prop_assert!(!made_again, "makes the authorities again");
+            if step.kind() == StepKind::Reset && leaves {
+                let url = intent.node(on).map(|n| n.peer_url.clone()).unwrap_or_default();
+                let known = matches!(facts.etcd.list, MemberList::Known(_));
+                prop_assert!(known && facts.member(&url).is_none(), "resets a member");
+            }
+            prop_assert!(step.kind() != StepKind::StopServing || leaves);
+            if let SideStep::HandOver { leader, heir, .. } = step {
+                prop_assert!(facts.members().iter().any(|it| it.id == *heir && crate::safety::able(it)), "an heir that cannot lead");
+                let of = facts.members().iter().find(|member| member.id == *leader);
+                let node = of.and_then(|member| intent.by_peer_url(&member.peer_url));
+                prop_assert!(node.is_some_and(|node| intent.is_leaving(&node.name)), "moves a leader that stays");
+            }
+        }
+        if let Membership::Abandon(node) = &round.membership {
+            let url = intent.node(node).map(|n| n.peer_url.clone()).unwrap_or_default();
+            prop_assert!(facts.member(&url).is_none(), "abandons a join that left a member behind");
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The storage check. Storage with a quorum of its own must agree before a node is taken down or given up. The cluster file names the
+//! check; the planner only sees its verdict, and treats no answer as a refusal.
+
+#[cfg(test)]
+mod tests;
+
+use crate::health;
+use crate::model::{Context, Decision, NodeName, SideStep, StepKind, Verdict, WaitingOn};
+
+/// How long an approval is valid. The next step starts within seconds, but a drain may take minutes, after which the check is repeated.
+const APPROVAL_VALID_MS: u64 = 30_000;
+/// The delay before a failed check is repeated. Storage takes minutes to heal.
+const RECHECK_AFTER_MS: u64 = 10_000;
+
+/// What must happen before `node` may be taken down: running the check, or waiting for it. `None` if it may be taken down now.
+pub fn check(cx: Context<'_>, node: &NodeName) -> Option<Decision> {
+    let Context { facts, intent, now } = cx;
+    if !intent.storage {
+        return None;
+    }
+    let answer = facts.storage.as_ref().filter(|it| &it.node == node);
+    let age = answer.map_or(u64::MAX, |it| now.since(it.at));
+    let (wait, due) = match answer.map(|it| it.verdict.clone()) {
+        Some(Verdict::Yes) if age < APPROVAL_VALID_MS => return None,
+        Some(Verdict::Yes) | None => (WaitingOn::StorageCheckPending(node.clone()), true),
+        Some(Verdict::No(detail)) => (
+            WaitingOn::StorageUnhealthy {
+                node: node.clone(),
+                detail,
+            },
+            age >= RECHECK_AFTER_MS,
+        ),
+        Some(Verdict::Unanswered(detail)) => (
+            WaitingOn::StorageUnanswered {
+                node: node.clone(),
+                detail,
+            },
+            age >= RECHECK_AFTER_MS,
+        ),
+    };
+    let mut decision = Decision::wait([wait]);
+    if !due || facts.is_running(StepKind::CheckStorage, node) {
+        return Some(decision);
+    }
+    // The node runs its own check only if no other control plane can.
+    let usable = intent
+        .members()
+        .filter(|it| health::is_usable(facts, intent, it));
+    match usable.min_by_key(|it| &it.name == node) {
+        Some(via) => decision.steps.push(SideStep::CheckStorage {
+            node: node.clone(),
+            via: via.name.clone(),
+        }),
+        None => decision.waits = vec![WaitingOn::NoHealthyMember],
+    }
+    Some(decision)
+}
