@@ -1,4 +1,6 @@
-//! What the engine needs of the agents' sessions. A trait, so that a simulation can stand in for the network.
+//! The engine's interface to the agents' sessions. It is a trait so that a simulation can replace the network.
+
+pub mod bridge;
 
 use crate::sessions::Share;
 use quorate_proto::v1::{CoordinatorMessage, NodeReport, OrderDone, OrderProgress, Problem};

@@ -1,6 +1,16 @@
-//! What the operator service asks of the engine. The service has authenticated and authorized the caller before.
+//! The calls that the operator service makes to the engine. The service has already authenticated and authorized the
+//! caller.
 
-use super::homes::Homes;
+pub mod cancel;
+pub mod certificates;
+pub mod check;
+pub mod endpoint;
+pub mod service;
+pub mod status;
+pub mod users;
+pub mod watch;
+
+use crate::engine::state::node_index::Homes;
 use quorate_proto::v1::*;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,37 +1,38 @@
-//! What the loops, the router and the calls of operators share.
+//! The handle that the clusters' loops and the operators' requests share: the store, the agents, the clock and the in-
+//! memory caches.
 
-use super::agents::{AgentState, Agents};
-use super::cluster::LoopEvent;
-use super::handle::unknown_cluster;
-use super::homes::{Directory, Homes};
-use super::records::{ClusterRecord, OperationRecord, OrderRecord, SlotRecord};
-use super::since::Since;
-use super::snapshots::Failures;
-use super::status::Lately;
-use super::storage::Sayings;
-use super::wants::Needs;
-use super::watched::Watched;
-use super::watching::Moves;
-use super::wishes::{Wish, Wishes};
+pub mod inbox;
+pub mod per_cluster;
+pub mod timers;
+
+use crate::engine::agents::{AgentState, Agents};
+use crate::engine::events::operation::OperationEvents;
+use crate::engine::events::status::StatusEvents;
+use crate::engine::mutex::lock;
+pub use crate::engine::state::artifacts::ArtifactChoice; // TEMP
+use crate::engine::state::cache::{CachedCluster, ClusterCache};
+use crate::engine::state::errors::{stored, unknown_cluster};
+use crate::engine::state::node_index::{Homes, NodeIndex};
+use crate::engine::state::records::{ClusterRecord, OperationRecord, OrderRecord, SlotRecord};
 use crate::meters::METERS;
-use crate::store::{Entry, Key, Kind, Prefix, Store, StoreError};
-use quorate_planner::facts::Facts;
-use quorate_planner::intent::Intent;
-use quorate_planner::round::{self, Round};
-use quorate_planner::time::Time;
+use crate::store::{Entry, Key, Kind, Prefix, Revision, Store, Transaction};
+use inbox::LoopEvent;
+use per_cluster::PerCluster;
+use quorate_planner::model::{Answer, Facts, Intent, Time};
+use quorate_planner::round;
+use quorate_planner::round::Round;
 use quorate_proto::v1::{
-    ArtifactRef, CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
+    CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
 };
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use timers::Timers;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-/// Artifacts for a node: packages with what they depend on, programs, images.
-pub trait ArtifactChoice: Send + Sync + 'static {
-    fn choose(&self, needs: &Needs) -> Vec<ArtifactRef>;
-}
+/// How long an answer may take beyond the order's own timeout, for the round trip.
+const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 
 /// Unix milliseconds; a test gives one that follows its own time.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -47,8 +48,8 @@ pub struct Shared {
     pub clock: Clock,
     /// Since when this coordinator has listened to agents.
     pub started_ms: u64,
-    pub(super) ids: Ids,
-    pub(super) decide: Decide,
+    pub ids: Ids,
+    pub decide: Decide,
     tasks: Mutex<JoinSet<()>>,
     pub agents: Arc<dyn Agents>,
     pub artifacts: Arc<dyn ArtifactChoice>,
@@ -56,15 +57,16 @@ pub struct Shared {
     pub version: String,
     loops: Mutex<BTreeMap<String, mpsc::Sender<LoopEvent>>>,
     /// Operations under way.
-    pub watched: Watched,
-    pub moves: Moves,
+    pub operation_events: OperationEvents,
+    pub status_events: StatusEvents,
     asks: Mutex<BTreeMap<String, Ask>>,
-    homes: Mutex<Directory>,
-    pub(super) wishes: Wishes,
-    pub(super) statuses: Lately,
-    pub since: Since,
-    pub storage: Sayings,
-    pub snapshots: Failures,
+    homes: Mutex<NodeIndex>,
+    pub cache: ClusterCache,
+    pub timers: PerCluster<Timers>,
+    /// The last answer to a storage check.
+    pub storage: PerCluster<Answer>,
+    /// Why the last snapshot failed, by node.
+    pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
 }
 
 /// Who was asked, and where the answer goes.
@@ -106,15 +108,14 @@ impl Shared {
             epoch,
             version: version.to_owned(),
             loops: Mutex::default(),
-            watched: Watched::default(),
-            moves: Moves::default(),
+            operation_events: OperationEvents::default(),
+            status_events: StatusEvents::default(),
             asks: Mutex::default(),
             homes: Mutex::default(),
-            wishes: Wishes::default(),
-            statuses: Lately::default(),
-            since: Since::default(),
-            storage: Sayings::default(),
-            snapshots: Failures::default(),
+            cache: ClusterCache::default(),
+            timers: PerCluster::default(),
+            storage: PerCluster::default(),
+            snapshot_failures: PerCluster::default(),
         }
     }
 
@@ -130,6 +131,10 @@ impl Shared {
 
     pub fn new_id(&self) -> ulid::Ulid {
         (self.ids)()
+    }
+
+    pub fn now(&self) -> Time {
+        Time(self.now_ms())
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -157,23 +162,29 @@ impl Shared {
     }
 
     /// For those who only read it, and often.
-    pub(super) fn wish(&self, name: &str) -> Result<Option<Wish>, Problem> {
-        self.wishes.get(&self.store, name).map_err(stored)
+    pub fn cached_cluster(&self, name: &str) -> Result<Option<CachedCluster>, Problem> {
+        self.cache.get(&self.store, name).map_err(stored)
     }
 
     /// Of all clusters that can be read.
-    pub(super) fn wishes(&self) -> Vec<Wish> {
+    pub fn cached_clusters(&self) -> Vec<CachedCluster> {
         let names = self
             .store
             .revisions(&Prefix::all(Kind::Cluster))
             .into_iter();
         names
-            .filter_map(|(name, _)| self.wish(&name).ok()?)
+            .filter_map(|(name, _)| self.cached_cluster(&name).ok()?)
             .collect()
     }
 
-    pub fn cluster_entry(&self, name: &str) -> Result<Option<Entry<ClusterRecord>>, Problem> {
-        self.store.entry(&Key::cluster(name)).map_err(stored)
+    /// The record with its revision in the store. It is an error if the cluster does not exist.
+    pub fn cluster_entry(&self, name: &str) -> Result<Entry<ClusterRecord>, Problem> {
+        let entry = self.store.entry(&Key::cluster(name)).map_err(stored)?;
+        entry.ok_or_else(|| unknown_cluster(name))
+    }
+
+    pub async fn commit(&self, transaction: Transaction) -> Result<Revision, Problem> {
+        self.store.commit(transaction).await.map_err(stored)
     }
 
     pub fn clusters(&self) -> Result<Vec<ClusterRecord>, Problem> {
@@ -189,8 +200,7 @@ impl Shared {
         if name.is_empty() {
             return self.clusters();
         }
-        let found = self.cluster(name)?;
-        Ok(vec![found.ok_or_else(|| unknown_cluster(name))?])
+        Ok(vec![self.cluster_entry(name)?.value])
     }
 
     pub fn operation(&self, id: &str) -> Result<Option<OperationRecord>, Problem> {
@@ -248,7 +258,7 @@ impl Shared {
         let gone = self.store.revision_of(&Key::cluster(cluster)).is_none();
         if gone {
             loops.remove(cluster);
-            self.moves.forget(cluster);
+            self.status_events.forget(cluster);
         }
         gone
     }
@@ -274,16 +284,22 @@ impl Shared {
     /// The cluster that this node is part of. Asked for every event of every agent.
     pub fn cluster_of(&self, node: &str) -> Option<String> {
         let mut directory = lock(&self.homes);
-        let home = directory.look(&self.store, &self.wishes).get(node);
+        let home = directory.look(&self.store, &self.cache).get(node);
         home.map(|home| home.cluster.clone())
     }
 
     /// Where each node is that is part of a cluster.
     pub fn homes(&self) -> Arc<Homes> {
-        Arc::clone(lock(&self.homes).look(&self.store, &self.wishes))
+        Arc::clone(lock(&self.homes).look(&self.store, &self.cache))
     }
 
     // ---- orders
+
+    /// Fails if the agent is not connected or its queue is full.
+    pub fn send(&self, node: &str, message: coordinator_message::Message) -> Result<(), Problem> {
+        let message = Some(message);
+        self.agents.send(node, CoordinatorMessage { message })
+    }
 
     pub fn deliver(&self, node: &str, order: Order, sealed: Vec<u8>) -> Result<(), Problem> {
         let id = order.id.clone();
@@ -293,10 +309,7 @@ impl Shared {
             sealed,
         };
         let message = coordinator_message::Message::Delivery(Box::new(delivery));
-        let message = CoordinatorMessage {
-            message: Some(message),
-        };
-        let sent = self.agents.send(node, message);
+        let sent = self.send(node, message);
         if sent.is_err() {
             METERS.order_kept(&id);
         }
@@ -308,29 +321,18 @@ impl Shared {
             id: id.to_owned(),
         });
         // An agent that is away reports the result again when it is back.
-        let _ = self.agents.send(
-            node,
-            CoordinatorMessage {
-                message: Some(message),
-            },
-        );
+        let _ = self.send(node, message);
     }
 
     /// Whether it is on its way; if not, it is to be said again.
     pub fn pace(&self, node: &str, pace: quorate_proto::v1::Pace) -> bool {
-        let message = CoordinatorMessage {
-            message: Some(coordinator_message::Message::Pace(pace)),
-        };
-        self.agents.send(node, message).is_ok()
+        self.send(node, coordinator_message::Message::Pace(pace))
+            .is_ok()
     }
 
     /// Sends a short order and waits for its result, which nobody keeps. For reads and for secrets.
-    pub async fn ask(
-        &self,
-        node: &str,
-        order: Order,
-        patience: Duration,
-    ) -> Result<OrderDone, Problem> {
+    pub async fn ask(&self, node: &str, order: Order) -> Result<OrderDone, Problem> {
+        let patience = Duration::from_secs(order.timeout_seconds.into()) + ANSWER_MARGIN;
         let id = order.id.clone();
         let kind = order
             .action
@@ -394,20 +396,4 @@ impl Shared {
         }
         None
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-pub fn stored(error: StoreError) -> Problem {
-    if error.is_conflict() {
-        return Problem::new(
-            "refused-conflict",
-            "somebody else changed the cluster at the same time",
-        )
-        .because(error.to_string())
-        .next("look at the new state (quorate status), then apply again");
-    }
-    Problem::new("store", error.to_string()).at("the coordinator's state")
 }

@@ -50,7 +50,7 @@ fn attempts(world: &World, node: &str, kind: &str) -> usize {
     all.filter(|it| it.0 == node && it.1 == kind).count()
 }
 
-fn node(world: &World, name: &str, change: impl FnOnce(&mut crate::engine::world::Node)) {
+fn node(world: &World, name: &str, change: impl FnOnce(&mut crate::engine::testing::Node)) {
     change(world.state().nodes.get_mut(name).expect("a node"));
 }
 

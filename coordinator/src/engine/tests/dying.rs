@@ -1,7 +1,7 @@
 //! A coordinator that dies again and again while a cluster forms.
 
 use super::*;
-use quorate_planner::step::StepKind;
+use quorate_planner::model::StepKind;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 

@@ -1,8 +1,8 @@
 //! The founder's disk is lost: before the cluster was formed it is formed after all, afterwards never again.
 
 use super::*;
-use crate::engine::records::SlotRecord;
-use quorate_planner::facts::{Change, ChangeKind};
+use crate::engine::state::records::SlotRecord;
+use quorate_planner::model::{Change, ChangeKind};
 use quorate_proto::v1::RecoveryRequest;
 
 fn wiped(world: &World) {

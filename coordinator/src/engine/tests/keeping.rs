@@ -1,7 +1,8 @@
 //! What has ended is kept up to a number.
 
 use super::*;
-use crate::engine::records::OperationState;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::records::OperationState;
 use crate::store::{FINISHED_OPERATIONS_KEPT, Kind, Prefix};
 
 /// Of long ago: identifiers sort by age.
@@ -9,7 +10,7 @@ fn ended(number: usize) -> OperationRecord {
     OperationRecord {
         id: format!("{number:026}"),
         cluster: "c".to_owned(),
-        kind: "apply".to_owned(),
+        kind: OperationKind::Apply,
         state: OperationState::Done,
         ordered_by: "admin/test".to_owned(),
         started_ms: 1,

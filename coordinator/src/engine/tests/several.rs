@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::agents::{AgentState, Agents};
-use crate::engine::world::Node;
+use crate::engine::testing::Node;
 use quorate_proto::v1::{CoordinatorMessage, RemovalRequest};
 
 /// Machines of two clusters, each with an etcd of its own.

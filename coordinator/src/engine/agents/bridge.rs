@@ -1,0 +1,135 @@
+//! Implements [`Agents`] with the real sessions of this process.
+
+use super::{AgentEvent, AgentState, Agents};
+use crate::authority::Authority;
+use crate::engine::clock::ms_of;
+use crate::meters::METERS;
+use crate::sessions::{Event, NodeView, Sessions};
+use crate::store::{Kind, Prefix, Store};
+use quorate_proto::v1::{CoordinatorMessage, OrderDone, Problem};
+use std::sync::Arc;
+use std::time::Instant;
+
+pub struct Bridge {
+    sessions: Arc<Sessions>,
+    store: Arc<Store>,
+    authority: Arc<Authority>,
+}
+
+impl Bridge {
+    pub fn new(sessions: Arc<Sessions>, store: Arc<Store>, authority: Arc<Authority>) -> Self {
+        Bridge {
+            sessions,
+            store,
+            authority,
+        }
+    }
+
+    /// Names of enrolled nodes that are not revoked.
+    fn enrolled(&self) -> Vec<(String, String)> {
+        self.store
+            .scan::<String>(&Prefix::all(Kind::NodeName))
+            .unwrap_or_default()
+    }
+
+    fn state(&self, name: String, id: String) -> AgentState {
+        let known = |view: &NodeView| {
+            let same = view.id == id;
+            same.then(|| connected(name.clone(), id.clone(), view))
+        };
+        match self.sessions.look(&name, known).flatten() {
+            Some(state) => state,
+            None => AgentState {
+                node_id: id,
+                name,
+                ..AgentState::default()
+            },
+        }
+    }
+}
+
+fn connected(name: String, id: String, view: &NodeView) -> AgentState {
+    AgentState {
+        node_id: id,
+        name,
+        connected: view.connected,
+        heard_ms: ms_of(view.last_heard),
+        reported_ms: view.reported.map(ms_of).unwrap_or_default(),
+        report: view.report.clone(),
+        clock_offset_ms: view.clock_offset_ms,
+        revoked: false,
+        version: view.agent_version.clone(),
+        protocol: view.protocol,
+    }
+}
+
+/// Reports of that very millisecond may have been made before the result; one that was made after it takes longer than that.
+fn after(at: Instant) -> u64 {
+    ms_of(at).saturating_add(1)
+}
+
+#[tonic::async_trait]
+impl Agents for Bridge {
+    fn all(&self) -> Vec<AgentState> {
+        self.enrolled()
+            .into_iter()
+            .map(|(name, id)| self.state(name, id))
+            .collect()
+    }
+
+    fn get(&self, name: &str) -> Option<AgentState> {
+        let key = crate::store::Key::node_name(name);
+        let id = self.store.read::<String>(&key).ok().flatten()?;
+        Some(self.state(name.to_owned(), id))
+    }
+
+    fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
+        self.sessions.send(name, message).map_err(|error| {
+            Problem::new(
+                "agent-away",
+                format!("cannot reach the agent of {name}: {error}"),
+            )
+            .at(name)
+            .because("the machine is down, its agent is stopped, or the network to it is cut")
+            .next(format!("on {name}: systemctl status quorate-agent"))
+        })
+    }
+
+    async fn revoke(&self, who: &str, name: &str, node_id: &str) -> Result<(), Problem> {
+        if self.get(name).is_none_or(|agent| agent.node_id != node_id) {
+            return Ok(());
+        }
+        let node = self.authority.revoke_node(who, name).await?;
+        self.sessions
+            .revoke(&node, "this node left its cluster")
+            .await;
+        Ok(())
+    }
+}
+
+impl From<Event> for AgentEvent {
+    fn from(event: Event) -> Self {
+        match event {
+            Event::Connected { node, share } => AgentEvent::Connected(node.name, share),
+            Event::Disconnected { node, .. } => AgentEvent::Disconnected(node.name),
+            Event::Report { node } => AgentEvent::Reported(node.name),
+            Event::Progress { node, progress } => AgentEvent::Progress(node.name, progress),
+            Event::Done {
+                node,
+                result,
+                sealed,
+                report,
+                at,
+                share,
+            } => {
+                METERS.order_done(&result.id);
+                let done = OrderDone {
+                    result: Some(*result),
+                    sealed: sealed.0.to_vec(),
+                    report,
+                };
+                AgentEvent::Done(node.name, Box::new(done), after(at), share)
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! `quorate operation cancel`. The request is stored in the operation's record. The cluster's loop then starts no
+//! further step, interrupts the orders that wait, completes a membership change in progress, and ends the operation.
+
+#[cfg(test)]
+mod tests;
+
+use crate::engine::execute::interrupt;
+use crate::engine::operations;
+use crate::engine::operations::operation::CancelRefusal;
+use crate::engine::reconcile::failure::NAMED;
+use crate::engine::shared::Shared;
+use crate::engine::state::errors::{stored, unknown_operation};
+use crate::engine::state::records::{ClusterRecord, OperationRecord};
+use crate::store::{Key, Transaction};
+use quorate_planner::model::ChangeKind;
+use quorate_proto::v1::{CancelOperationResponse, Problem};
+
+/// The loop writes the same records while it works, a few times a second at most.
+const TRIES: u32 = 5;
+/// Older agents run every order to its end.
+const CANCELS_SINCE_PROTOCOL: u32 = 3;
+
+/// Returns at once; who wants to see it end watches the operation.
+pub async fn cancel(
+    shared: &Shared,
+    caller: &str,
+    id: &str,
+) -> Result<CancelOperationResponse, Problem> {
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        match store_request(shared, caller, id).await {
+            Err(problem) if problem.code == "refused-conflict" && tries < TRIES => {}
+            given => {
+                let operation = given?;
+                return Ok(CancelOperationResponse {
+                    finishing: finishing(shared, &operation)?,
+                    operation: Some(operation.info()),
+                });
+            }
+        }
+    }
+}
+
+/// The work that the operation still waits for because it cannot be interrupted.
+fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>, Problem> {
+    if operation.finished_ms != 0 {
+        return Ok(Vec::new());
+    }
+    let mut lines = Vec::new();
+    let change = shared.slot(&operation.cluster)?.map(|it| it.change);
+    if let Some(change) = change.filter(|it| it.kind != ChangeKind::Found) {
+        let node = change.node;
+        lines.push(format!(
+            "{node}: its etcd membership change, as far as it can proceed"
+        ));
+    }
+    for pending in shared.pending(&operation.cluster)? {
+        let agent = shared.agents.get(&pending.on).filter(|it| it.connected);
+        let Some(agent) = agent.filter(|_| !pending.step.properties().background) else {
+            continue;
+        };
+        if !interrupt::is_cancellable(&pending) || agent.protocol < CANCELS_SINCE_PROTOCOL {
+            let (step, limit) = (
+                pending.step.properties().description,
+                pending.order.timeout_seconds,
+            );
+            lines.push(format!(
+                "{}: {step} (time limit {limit} s)",
+                pending.subject
+            ));
+        }
+    }
+    let more = lines.len().saturating_sub(NAMED);
+    lines.truncate(NAMED);
+    lines.extend((more > 0).then(|| format!("and {more} more steps")));
+    Ok(lines)
+}
+
+async fn store_request(
+    shared: &Shared,
+    caller: &str,
+    id: &str,
+) -> Result<OperationRecord, Problem> {
+    let key = Key::operation(id);
+    let known = shared.store.entry::<OperationRecord>(&key);
+    let known = known
+        .map_err(stored)?
+        .ok_or_else(|| unknown_operation(id))?;
+    let operation = known.value;
+    if operation.finished_ms != 0 || operation.cancelled_by.is_some() {
+        return Ok(operation);
+    }
+    let cluster = shared.cluster_entry(&operation.cluster)?;
+    let record = &cluster.value;
+    if let Some(refusal) = refusal(record) {
+        return Err(refusal);
+    }
+    let operation = OperationRecord {
+        cancelled_by: Some(caller.to_owned()),
+        ..operation
+    };
+    let of_cluster = Key::cluster(&record.name);
+    let detail = format!("{id}: {} of {}", operation.kind, record.name);
+    // The cluster's record is written as it was: the loop writes an operation on condition that this one has not changed.
+    let transaction = Transaction::new()
+        .unchanged(key.clone(), known.revision)
+        .unchanged(of_cluster.clone(), cluster.revision)
+        .put(key, &operation)
+        .put(of_cluster, record)
+        .audit(caller, "operation-cancel", detail);
+    shared.commit(transaction).await?;
+    let line = format!("cancelled by {caller}: waits and retries stop, and no further step starts");
+    shared.operation_events.line(id, "", line);
+    shared.wake(&record.name);
+    Ok(operation)
+}
+
+pub fn refusal(record: &ClusterRecord) -> Option<Problem> {
+    let CancelRefusal { cause, next } =
+        operations::current(record)?.cancel_refusal(&record.name)?;
+    let problem = Problem::new("refused-cancel", "this operation cannot be cancelled");
+    Some(problem.at(&record.name).because(cause).next(next))
+}

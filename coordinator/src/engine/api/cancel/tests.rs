@@ -1,0 +1,309 @@
+//! Operations that are cancelled, over a small world, in virtual time.
+
+use super::refusal;
+use crate::engine::agents::AgentEvent;
+use crate::engine::api::EngineApi;
+use crate::engine::api::service::Engine;
+use crate::engine::operations::rotation::admit::repair_state;
+use crate::engine::state::records::ClusterRecord;
+use crate::engine::testing::World;
+use crate::engine::tests::{apply, end, start, voters};
+use crate::store::Store;
+use quorate_planner::model::{
+    ActiveOperation, Address, Drill, Leaving, NodeName, Part, Recovery, Rotation, Shutdown, Stage,
+    Time, Wanted,
+};
+use quorate_proto::v1::{
+    CancelOperationRequest, OperationInfo, PowerRequest, Problem, RemovalRequest,
+};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const WHO: &str = "operator/test";
+const TICK: Duration = Duration::from_millis(20);
+/// Whatever is to begin has begun by then.
+const QUIET: Duration = Duration::from_secs(60);
+/// Longer than anything here takes.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+fn file(members: usize) -> String {
+    let nodes =
+        (1..=members).map(|n| format!("  - {{name: n{n}, address: 10.0.0.{n}, roles: [etcd]}}\n"));
+    let nodes: String = nodes.collect();
+    format!(
+        "name: c\ndistribution: etcd\nstorage: {{check: {{command: [/usr/bin/may-go]}}}}\nnodes:\n{nodes}"
+    )
+}
+
+/// Of four machines so many are members.
+async fn formed(members: usize) -> (Arc<World>, Arc<Engine>) {
+    let world = World::new(&["n1", "n2", "n3", "n4"]);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (operation, _) = apply(&engine, file(members)).await.expect("applied");
+    ends(&engine, &operation, "done").await;
+    (world, engine)
+}
+
+async fn ends(engine: &Engine, operation: &str, word: &str) -> Problem {
+    let record = end(engine, operation).await;
+    assert_eq!(record.state.word(), word, "{:?}", record.problem);
+    record.problem.unwrap_or_default()
+}
+
+async fn cancel(engine: &Engine, operation: &str) -> Result<OperationInfo, Problem> {
+    let request = CancelOperationRequest {
+        id: operation.to_owned(),
+    };
+    let answer = engine.cancel_operation(WHO, request).await?;
+    Ok(answer.operation.unwrap_or_default())
+}
+
+async fn until(what: &str, is: impl Fn() -> bool) {
+    let wait = async {
+        while !is() {
+            tokio::time::sleep(TICK).await;
+        }
+    };
+    assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "{what}");
+}
+
+fn ordered(world: &World, node: &str, kind: &str) -> bool {
+    let state = world.state();
+    let mut done = state.done.iter();
+    done.any(|it| it.0 == node && it.1 == kind)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_that_does_not_come_is_waited_for_no_more() {
+    let (world, engine) = formed(3).await;
+    world.state().nodes.get_mut("n4").expect("n4").dies_at = Some("install");
+    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
+    until("n4 to die", || !world.state().nodes["n4"].alive).await;
+    tokio::time::sleep(QUIET).await;
+    let told = world.now_ms();
+    let found = cancel(&engine, &operation).await.expect("taken");
+    assert_eq!(found.state, "running");
+    let problem = ends(&engine, &operation, "cancelled").await;
+    assert!(problem.what.contains(WHO), "{problem}");
+    assert!(world.now_ms() - told < 5_000, "it waited for n4");
+
+    // It comes after all, and is asked for nothing new.
+    world.state().nodes.get_mut("n4").expect("n4").alive = true;
+    let events = world.state().events.clone().expect("events");
+    let back = AgentEvent::Connected("n4".to_owned(), Default::default());
+    events.send(back).await.expect("engine");
+    tokio::time::sleep(QUIET).await;
+    assert!(!ordered(&world, "n4", "prepare-member"));
+    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
+    ends(&engine, &operation, "done").await;
+    assert_eq!(voters(&world), ["n1", "n2", "n3", "n4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_that_holds_the_slot_is_finished_and_nobody_follows() {
+    let (world, engine) = formed(2).await;
+    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
+    let held = || engine.shared.slot("c").expect("store").is_some();
+    until("a join", held).await;
+    for _ in 0..2 {
+        cancel(&engine, &operation).await.expect("taken");
+    }
+    ends(&engine, &operation, "cancelled").await;
+    assert!(!held(), "it ended before the join did");
+    assert_eq!(voters(&world).len(), 3);
+    tokio::time::sleep(QUIET).await;
+    assert_eq!(world.state().members.len(), 3, "another one was added");
+}
+
+/// Whenever the word comes.
+#[tokio::test(start_paused = true)]
+async fn nothing_of_it_goes_on_once_it_has_ended() {
+    for tick in 0..40 {
+        let (world, engine) = formed(2).await;
+        let orders = || {
+            let state = world.state();
+            state.done.iter().filter(|it| it.0 == "n3").count()
+        };
+        let (operation, _) = apply(&engine, file(3)).await.expect("applied");
+        tokio::time::sleep(TICK * tick).await;
+        cancel(&engine, &operation).await.expect("taken");
+        let ended = end(&engine, &operation).await.state.word();
+        assert!(ended == "cancelled" || tick > 0, "{ended}");
+        let before = orders();
+        tokio::time::sleep(QUIET).await;
+        assert_eq!(orders(), before, "{ended}, told after {tick} ticks");
+        engine.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn whoever_asks_again_meanwhile_gets_a_new_operation() {
+    let (world, engine) = formed(2).await;
+    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
+    let held = || engine.shared.slot("c").expect("store").is_some();
+    until("a join", held).await;
+    cancel(&engine, &operation).await.expect("taken");
+    let (again, _) = apply(&engine, file(4)).await.expect("applied");
+    assert_ne!(again, operation);
+    ends(&engine, &operation, "cancelled").await;
+    ends(&engine, &again, "done").await;
+    assert_eq!(voters(&world).len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_storage_holds_back_stays_once_its_removal_is_cancelled() {
+    let (world, engine) = formed(3).await;
+    world.state().storage = Some("1 of 3 copies".to_owned());
+    let removal = || RemovalRequest {
+        node: "n3".to_owned(),
+        ..RemovalRequest::default()
+    };
+    let begun = engine.remove_node(WHO, removal()).await.expect("begun");
+    tokio::time::sleep(QUIET).await;
+    cancel(&engine, &begun.operation).await.expect("taken");
+    ends(&engine, &begun.operation, "cancelled").await;
+    world.state().storage = None;
+    tokio::time::sleep(QUIET).await;
+    assert!(!ordered(&world, "n3", "stop-serving"));
+    let record = engine.shared.cluster("c").expect("store").expect("cluster");
+    assert!(
+        record.active.removal().is_none(),
+        "{:?}",
+        record.active.removal()
+    );
+    let begun = engine.remove_node(WHO, removal()).await.expect("begun");
+    ends(&engine, &begun.operation, "done").await;
+    assert_eq!(voters(&world), ["n1", "n2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_has_ended_stays_as_it_was() {
+    let (_world, engine) = formed(1).await;
+    let (operation, _) = apply(&engine, file(2)).await.expect("applied");
+    ends(&engine, &operation, "done").await;
+    let found = cancel(&engine, &operation).await.expect("no failure");
+    assert_eq!(found.state, "done");
+    ends(&engine, &operation, "done").await;
+    let unknown = cancel(&engine, "other").await.expect_err("unknown");
+    assert_eq!(unknown.code, "not-found-operation");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_is_turned_round_and_not_cancelled() {
+    let (_world, engine) = formed(3).await;
+    let stop = PowerRequest {
+        cluster: "c".to_owned(),
+        without_snapshot: true,
+        ..PowerRequest::default()
+    };
+    let begun = engine.set_power(WHO, stop).await.expect("begun");
+    let refused = cancel(&engine, &begun.operation).await;
+    let refused = refused.expect_err("refused");
+    assert_eq!(refused.code, "refused-cancel");
+    assert_eq!(refused.next, "quorate cluster start c");
+    ends(&engine, &begun.operation, "done").await;
+}
+
+fn recovery() -> Recovery {
+    Recovery {
+        id: "r".to_owned(),
+        node: NodeName("n1".to_owned()),
+        snapshot: None,
+        gone: BTreeSet::new(),
+        expendable: BTreeSet::new(),
+        stopped: BTreeSet::new(),
+        made: false,
+    }
+}
+
+fn drill() -> Drill {
+    Drill {
+        part: Part::Node,
+        node: NodeName("n1".to_owned()),
+        pod: String::new(),
+        observer: NodeName("n2".to_owned()),
+        seconds: 30,
+        accept_downtime: false,
+        since: Time(0),
+        answered: false,
+        returned: false,
+        measured: false,
+    }
+}
+
+fn leaving(stopped: bool) -> Leaving {
+    Leaving {
+        removed: false,
+        node: NodeName("n3".to_owned()),
+        identity: String::new(),
+        dead: false,
+        successor: None,
+        without_storage: false,
+        drained: true,
+        stopped,
+        reset: false,
+        deleted: false,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_names_the_way_back() {
+    let (_world, engine) = formed(1).await;
+    let plain = engine.shared.cluster("c").expect("store").expect("cluster");
+    let with = |change: &dyn Fn(&mut ClusterRecord)| {
+        let mut record = plain.clone();
+        change(&mut record);
+        refusal(&record).map(|problem| problem.next)
+    };
+    let stands = |wanted| {
+        let since = Time(0);
+        with(&|it| {
+            it.active
+                .set(ActiveOperation::Shutdown(Shutdown { wanted, since }))
+        })
+    };
+    let moves = |stage, other: Option<Address>| {
+        let rotation = Rotation {
+            stage,
+            other,
+            ..repair_state(&plain)
+        };
+        with(&|it| it.active.set(ActiveOperation::Rotation(rotation.clone())))
+    };
+    let other = Some(Address::default());
+    for (next, expected) in [
+        (with(&|_| {}), None),
+        (
+            with(&|it| it.active.set(ActiveOperation::Removal(leaving(false)))),
+            None,
+        ),
+        (moves(Stage::Switch, None), None),
+        (
+            with(&|it| it.active.set(ActiveOperation::Removal(leaving(true)))),
+            Some("quorate node remove n3"),
+        ),
+        (
+            moves(Stage::Switch, other.clone()),
+            Some("quorate endpoint rollback --cluster c"),
+        ),
+        (
+            moves(Stage::Drop, other),
+            Some("quorate endpoint show --cluster c"),
+        ),
+        (stands(Wanted::Running), Some("quorate cluster stop c")),
+        (stands(Wanted::Forgotten), Some("quorate cluster forget c")),
+        (
+            with(&|it| it.active.set(ActiveOperation::Recovery(recovery()))),
+            Some("quorate recover --cluster c"),
+        ),
+        (
+            with(&|it| it.active.set(ActiveOperation::Drill(drill()))),
+            Some("quorate status c"),
+        ),
+    ] {
+        assert_eq!(next.is_some(), expected.is_some(), "{next:?} {expected:?}");
+        let (next, expected) = (next.unwrap_or_default(), expected.unwrap_or_default());
+        assert!(next.contains(expected), "{next:?} lacks {expected:?}");
+    }
+}

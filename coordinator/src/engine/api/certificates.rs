@@ -1,0 +1,107 @@
+//! Lists the certificates of every node for `quorate certificates`.
+
+use crate::authority::{AGENT_VALIDITY, NodeRecord};
+use crate::engine::agents::AgentState;
+use crate::engine::observe::certificates::{AGENT, judge};
+use crate::engine::shared::Shared;
+use crate::engine::state::records::{COORDINATOR, ClusterRecord};
+use crate::pages;
+use crate::store::Key;
+use quorate_proto::v1::{
+    CertificateInfo, NodeCertificate, Problem, ShowCertificatesRequest, ShowCertificatesResponse,
+};
+
+pub fn show(
+    shared: &Shared,
+    request: &ShowCertificatesRequest,
+) -> Result<ShowCertificatesResponse, Problem> {
+    let records = shared.clusters_named(&request.cluster)?;
+    let after = pages::place(&request.page_token);
+    let size = pages::size(request.page_size, pages::CERTIFICATES);
+    let now = i64::try_from(shared.now_ms() / 1_000).unwrap_or(i64::MAX);
+    let mut certificates = Vec::new();
+    let mut last = String::new();
+    for record in &records {
+        let mut names: Vec<&str> = record
+            .spec
+            .nodes
+            .iter()
+            .map(|it| &*it.config.name)
+            .collect();
+        names.sort_unstable();
+        names.retain(|name| (&*record.name, *name) > after && pages::fits(&request.node, name));
+        for name in names {
+            if certificates.len() >= size {
+                return Ok(ShowCertificatesResponse {
+                    certificates,
+                    next_page_token: last,
+                    chosen: true,
+                });
+            }
+            let Some(agent) = shared.agents.get(name) else {
+                continue;
+            };
+            let found = of_node(shared, record, &agent, now);
+            certificates.extend(
+                found
+                    .into_iter()
+                    .filter(|one| in_state(&request.state, one)),
+            );
+            last = pages::token(&record.name, name);
+        }
+    }
+    Ok(ShowCertificatesResponse {
+        certificates,
+        next_page_token: String::new(),
+        chosen: true,
+    })
+}
+
+/// Whether it is in the state that was asked for.
+pub fn in_state(asked: &str, one: &NodeCertificate) -> bool {
+    match asked {
+        "" => true,
+        "not-ok" => one.state != "ok",
+        state => one.state == state,
+    }
+}
+
+fn of_node(
+    shared: &Shared,
+    record: &ClusterRecord,
+    agent: &AgentState,
+    now: i64,
+) -> Vec<NodeCertificate> {
+    let reported = agent.report.iter().flat_map(|report| &report.certificates);
+    let reported = reported.map(|it| judge(&record.name, &agent.name, it.clone(), now));
+    let found: Vec<NodeCertificate> = reported.collect();
+    match found.is_empty() {
+        true => agents_own(shared, record, agent, now).into_iter().collect(),
+        false => found,
+    }
+}
+
+/// Of a node that does not report: what the coordinator issued to its agent.
+fn agents_own(
+    shared: &Shared,
+    record: &ClusterRecord,
+    agent: &AgentState,
+    now: i64,
+) -> Option<NodeCertificate> {
+    let node: Option<NodeRecord> = shared.store.read(&Key::node(&agent.node_id)).ok().flatten();
+    let end = node?.certificate_expires_unix;
+    let certificate = CertificateInfo {
+        place: "as issued by the coordinator".into(),
+        kind: AGENT.into(),
+        subject: agent.name.clone(),
+        issued_unix: end - i64::try_from(AGENT_VALIDITY.as_secs()).unwrap_or_default(),
+        not_after_unix: end,
+        ..CertificateInfo::default()
+    };
+    Some(judge(&record.name, &agent.name, certificate, now))
+}
+
+/// One of the coordinator's own.
+pub fn of_coordinator(certificate: CertificateInfo, now: i64) -> NodeCertificate {
+    judge("", COORDINATOR, certificate, now)
+}

@@ -1,0 +1,306 @@
+//! `quorate check`: asks every node to check itself, and adds what only the coordinator can see.
+
+#[cfg(test)]
+mod tests;
+
+use super::endpoint;
+use super::status::{self, dead_nodes};
+use crate::engine::agents::AgentState;
+use crate::engine::execute::{orders, snapshots};
+use crate::engine::observe::components;
+use crate::engine::observe::current::current_facts;
+use crate::engine::operations::operation::Operation;
+use crate::engine::shared::Shared;
+use crate::engine::state::desired;
+use crate::engine::state::records::ClusterRecord;
+
+use quorate_planner::operations::renewal;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::*;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// A node's own checks are bounded to less than this; slower means that it is in trouble.
+const CHECK_SECONDS: u32 = 20;
+/// Ten thousand nodes that all take their full time are through before the command line gives up.
+const CHECKED_AT_ONCE: usize = 2_048;
+
+/// Nodes of all clusters are asked side by side, and their lines follow in the order of the files.
+pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Problem> {
+    let mut parts: Vec<Vec<CheckLine>> = Vec::new();
+    let mut asked = JoinSet::new();
+    let mut answers = Vec::new();
+    for record in &shared.clusters_named(name)? {
+        // Nothing of it is to run, or to be well yet.
+        if let Some(problem) = record.active.shutdown().and_then(|it| it.conflict(record)) {
+            parts.push(vec![CheckLine {
+                category: "cluster".into(),
+                node: record.name.clone(),
+                finding: Some(finding("Stopped", Severity::Warning, Some(problem))),
+            }]);
+            continue;
+        }
+        parts.push(cluster_lines(shared, record)?);
+        let agents = shared.agents_of(record);
+        let voters = voters(&agents);
+        let components = components::lines(record, &agents, shared.now());
+        let (of_cluster, of_nodes): (Vec<_>, Vec<_>) = components
+            .into_iter()
+            .partition(|it| it.category == "cluster");
+        parts.push(of_cluster);
+        for node in &record.spec.nodes {
+            if asked.len() == CHECKED_AT_ONCE {
+                answers.extend(asked.join_next().await.and_then(Result::ok));
+            }
+            let voter = voters.contains(&node.peer_url());
+            let (name, check) = (&node.config.name, Action::Check(Check { voter }));
+            let order = orders::standalone(shared, record, name, CHECK_SECONDS, check);
+            let (place, lines) = (
+                parts.len(),
+                ask_node(Arc::clone(shared), name.clone(), order),
+            );
+            let reported = of_nodes
+                .iter()
+                .filter(|it| it.node == *name)
+                .cloned()
+                .collect();
+            asked.spawn(async move { (place, with_reported(lines.await, reported)) });
+            parts.push(Vec::new());
+        }
+    }
+    while let Some(answer) = asked.join_next().await {
+        answers.extend(answer.ok());
+    }
+    for (place, lines) in answers {
+        parts[place] = lines;
+    }
+    let lines = parts.into_iter().flatten().collect();
+    Ok(CheckResponse { lines })
+}
+
+/// Adds what a node's last report says of its controllers, unless its own check has just found out more.
+fn with_reported(mut lines: Vec<CheckLine>, reported: Vec<CheckLine>) -> Vec<CheckLine> {
+    let name = |line: &CheckLine| line.finding.as_ref().map(|it| it.name.clone());
+    for line in reported {
+        if !lines.iter().any(|it| name(it) == name(&line)) {
+            lines.push(line);
+        }
+    }
+    lines
+}
+
+/// The peer addresses of those who vote in etcd, by the newest member list of all. Without a quorum none is confirmed, and just then it
+/// matters who is ill.
+pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
+    let agents = agents.values().filter(|agent| agent.connected);
+    let views = agents.filter_map(|agent| agent.report.as_ref()?.etcd.as_ref());
+    let listing = views.filter(|view| !view.members.is_empty());
+    let newest = listing.max_by_key(|view| view.applied_index);
+    let members = newest.into_iter().flat_map(|view| &view.members);
+    members
+        .filter(|member| !member.learner)
+        .flat_map(|member| member.peer_urls.iter().cloned())
+        .collect()
+}
+
+async fn ask_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
+    let answer = shared.ask(&node, order).await;
+    let line = |finding| CheckLine {
+        category: "node".into(),
+        node: node.clone(),
+        finding: Some(finding),
+    };
+    match answer {
+        Err(problem) => vec![line(finding("Agent", Severity::Fatal, Some(problem)))],
+        Ok(done) => {
+            let result = done.result.unwrap_or_default();
+            let mut lines = vec![line(finding("Agent", Severity::Ok, None))];
+            lines.extend(result.findings.into_iter().map(line));
+            if let Some(problem) = result.problem {
+                lines.push(line(finding("Check", Severity::Fatal, Some(problem))));
+            }
+            lines
+        }
+    }
+}
+
+fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLine>, Problem> {
+    let status = status::one(shared, record, &desired::intent(record))?;
+    let etcd = status.etcd.unwrap_or_default();
+    let line = |finding| CheckLine {
+        category: "cluster".into(),
+        node: record.name.clone(),
+        finding: Some(finding),
+    };
+    let mut lines = Vec::new();
+    let members = if !etcd.known {
+        let member = record.spec.members().next();
+        let member = member.map_or("NODE", |node| &node.config.name);
+        Some(
+            Problem::new("etcd-unknown", "no member gives a linearizable member list")
+                .because("quorum is lost, or no member's agent is connected")
+                .next(format!("quorate nodes; quorate logs {member} etcd")),
+        )
+    } else if etcd.healthy_voters < etcd.voters {
+        Some(
+            Problem::new(
+                "etcd-degraded",
+                format!(
+                    "{} of {} voters are healthy; {} more may fail",
+                    etcd.healthy_voters,
+                    etcd.voters,
+                    etcd.failure_tolerance.max(0)
+                ),
+            )
+            .because("a member is down, cut off, or has just been started")
+            .next(format!("quorate status {} names the member", record.name)),
+        )
+    } else {
+        None
+    };
+    let severity = match (&members, etcd.known && etcd.failure_tolerance >= 0) {
+        (None, _) => Severity::Ok,
+        (Some(_), true) => Severity::Warning,
+        (Some(_), false) => Severity::Fatal,
+    };
+    lines.push(line(finding("EtcdQuorum", severity, members)));
+    for balancer in &status.load_balancers {
+        let problem = (!balancer.running).then(|| {
+            Problem::new(
+                "load-balancer-down",
+                format!("the load balancer on {} does not run", balancer.node),
+            )
+            .at(balancer.node.clone())
+            .because(balancer.detail.clone())
+            .next(format!("quorate logs {} haproxy", balancer.node))
+        });
+        let severity = if problem.is_some() {
+            Severity::Fatal
+        } else {
+            Severity::Ok
+        };
+        lines.push(line(finding("LoadBalancer", severity, problem)));
+    }
+    lines.extend(ended_lines(shared, record)?.into_iter().map(line));
+    let agents = shared.agents_of(record);
+    for problem in dead_nodes::findings(record, &agents) {
+        lines.push(line(finding("DeadNodes", Severity::Warning, Some(problem))));
+    }
+    let severity = match status.orphans.is_empty() {
+        true => Severity::Ok,
+        false => Severity::Warning,
+    };
+    if status.orphans.is_empty() {
+        lines.push(line(finding("Orphans", severity, None)));
+    }
+    for orphan in status.orphans {
+        lines.push(line(finding("Orphans", severity, Some(orphan))));
+    }
+    let (severity, overdue) = snapshots::overdue(shared, record).unzip();
+    let severity = severity.unwrap_or(Severity::Ok);
+    lines.push(line(finding("Snapshots", severity, overdue)));
+    lines.extend(endpoint_lines(shared, record)?.into_iter().map(line));
+    for notice in shared.store.notices() {
+        let problem = Problem::new("store-notice", notice).at("the coordinator's state");
+        lines.push(line(finding("Store", Severity::Warning, Some(problem))));
+    }
+    Ok(lines)
+}
+
+/// Members to which nobody can connect. That etcd is unknown, and much else, may come from it.
+fn ended_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
+    let intent = desired::intent(record);
+    let facts = current_facts(shared, record, &intent, shared.now())?;
+    let found = renewal::ended(&facts, &intent).into_iter().map(|node| {
+        let what = format!("the certificates of {node} have ended: nobody can connect to it");
+        let problem = Problem::new("certificates-ended", what)
+            .at(node.0)
+            .because("nothing has renewed them: the coordinator or the node's agent was away")
+            .next(format!(
+                "quorate certificates renew --cluster {}",
+                record.name
+            ));
+        finding("Certificates", Severity::Fatal, Some(problem))
+    });
+    Ok(found.collect())
+}
+
+/// What carries the cluster's address, as far as it is in line; what is not; and members whose certificates lack a name.
+fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
+    let shown = endpoint::show(shared, &record.name)?;
+    let repair = format!("quorate endpoint repair --cluster {}", record.name);
+    let mut findings = Vec::new();
+    let in_line = shown.carriers.iter().filter(|it| it.state == "in-line");
+    let in_line = in_line.count();
+    if in_line > 0 {
+        let endpoint = desired::address(shown.endpoint.as_ref());
+        let what = format!("{in_line} places hold {endpoint}");
+        let inventory = Problem::new("endpoint-in-line", what);
+        findings.push(finding("Endpoint", Severity::Ok, Some(inventory)));
+    }
+    let found = |it| carrier_finding(it, &record.name, &repair);
+    findings.extend(shown.carriers.iter().filter_map(found));
+    for member in shown
+        .members
+        .iter()
+        .filter(|it| it.known && !it.missing.is_empty())
+    {
+        let problem = Problem::new(
+            "endpoint-name-missing",
+            format!(
+                "the certificate that it serves lacks {}",
+                member.missing.join(", ")
+            ),
+        );
+        let problem = problem
+            .at(member.node.clone())
+            .because("it was changed by hand, or restored from an older copy")
+            .next(repair.clone());
+        findings.push(finding("Endpoint", Severity::Warning, Some(problem)));
+    }
+    if findings.is_empty() {
+        findings.push(finding("Endpoint", Severity::Ok, None));
+    }
+    Ok(findings)
+}
+
+/// One that is not in line. What lies outside may be meant for another cluster: it is listed, and nothing is wrong for that.
+fn carrier_finding(carrier: &EndpointCarrier, cluster: &str, repair: &str) -> Option<Finding> {
+    let holds = || format!("{} holds {:?}", carrier.place, carrier.value);
+    let (severity, problem) = match carrier.state.as_str() {
+        "stray" => (
+            Severity::Warning,
+            Problem::new("endpoint-stray", holds())
+                .because("it was changed by hand, or restored from an older copy")
+                .next(repair),
+        ),
+        "unknown" => (
+            Severity::Warning,
+            Problem::new(
+                "endpoint-unknown",
+                "what holds the endpoint there is not known",
+            )
+            .because("its agent is away, or older than the coordinator")
+            .next(&carrier.next),
+        ),
+        "outside" if !carrier.next.is_empty() => (
+            Severity::Ok,
+            Problem::new("endpoint-outside", holds()).next(&carrier.next),
+        ),
+        _ => return None,
+    };
+    let at = match carrier.node.as_str() {
+        "" => cluster,
+        node => node,
+    };
+    Some(finding("Endpoint", severity, Some(problem.at(at))))
+}
+
+fn finding(name: &str, severity: Severity, problem: Option<Problem>) -> Finding {
+    Finding {
+        name: name.to_owned(),
+        severity: severity as i32,
+        problem,
+    }
+}

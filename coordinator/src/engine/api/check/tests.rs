@@ -1,0 +1,104 @@
+//! Who is to be checked as a voter, whatever became of its join.
+
+use super::voters;
+use crate::engine::agents::AgentState;
+use crate::engine::api::EngineApi;
+use crate::engine::testing::World;
+use crate::engine::tests::{apply, start};
+use crate::store::Store;
+use quorate_proto::v1::{CheckRequest, EtcdMember, EtcdView, NodeReport};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const FILE: &str = "name: c\ndistribution: etcd\nloadBalancer: {mode: managed}\nnodes:\n\
+    - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
+    - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
+    - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
+
+fn member(url: &str, learner: bool) -> EtcdMember {
+    EtcdMember {
+        peer_urls: vec![url.to_owned()],
+        learner,
+        ..EtcdMember::default()
+    }
+}
+
+fn agent(name: &str, connected: bool, applied: u64, members: &[EtcdMember]) -> AgentState {
+    let etcd = EtcdView {
+        applied_index: applied,
+        members: members.to_vec(),
+        ..EtcdView::default()
+    };
+    AgentState {
+        name: name.to_owned(),
+        connected,
+        report: Some(Arc::new(NodeReport {
+            etcd: Some(etcd),
+            ..NodeReport::default()
+        })),
+        ..AgentState::default()
+    }
+}
+
+/// None of these lists is a linearizable one.
+#[test]
+fn the_newest_list_says_who_votes() {
+    let before = [member("u1", false), member("u2", true)];
+    let after = [member("u1", false), member("u2", false), member("u3", true)];
+    type Row<'a> = (&'a str, Vec<AgentState>, &'a [&'a str]);
+    let table: [Row; 4] = [
+        ("nobody tells", vec![agent("n1", true, 9, &[])], &[]),
+        (
+            "a learner has no vote",
+            vec![agent("n1", true, 5, &before)],
+            &["u1"],
+        ),
+        (
+            "one lags behind, and another's etcd is down",
+            vec![
+                agent("n1", true, 5, &before),
+                agent("n2", true, 7, &after),
+                agent("n3", true, 9, &[]),
+            ],
+            &["u1", "u2"],
+        ),
+        (
+            "what one said that is away is old",
+            vec![agent("n1", true, 5, &before), agent("n2", false, 7, &after)],
+            &["u1"],
+        ),
+    ];
+    for (name, agents, expected) in table {
+        let agents: BTreeMap<String, AgentState> = agents
+            .into_iter()
+            .map(|agent| (agent.name.clone(), agent))
+            .collect();
+        let seen: Vec<String> = voters(&agents).into_iter().collect();
+        assert_eq!(seen, expected, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_whose_join_never_ended_is_checked_as_one() {
+    let world = World::new(&["n1", "n2", "lb"]);
+    if let Some(node) = world.state().nodes.get_mut("n2") {
+        node.refuses = Some("finish-member");
+    }
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    apply(&engine, FILE.to_owned()).await.expect("applied");
+    while crate::engine::tests::voters(&world) != ["n1", "n2"] {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    // Until everybody has reported it, and the order was refused.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(world.state().nodes["n2"].marks.finished, "");
+    let answer = engine.check("admin/test", CheckRequest::default()).await;
+    let lines = answer.expect("check").lines.into_iter();
+    let as_voters = lines.filter(|line| {
+        let finding = line.finding.as_ref();
+        finding.is_some_and(|finding| finding.name == World::VOTER)
+    });
+    let nodes: Vec<String> = as_voters.map(|line| line.node).collect();
+    assert_eq!(nodes, ["n1", "n2"]);
+}

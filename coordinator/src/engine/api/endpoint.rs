@@ -1,0 +1,247 @@
+//! `quorate endpoint show`: lists every reference to the endpoint, and the address that each one holds.
+
+pub mod dns;
+
+use crate::engine::agents::AgentState;
+use crate::engine::observe::current::facts_from;
+use crate::engine::observe::{join_tokens, pace};
+use crate::engine::shared::Shared;
+use crate::engine::state::desired;
+use crate::engine::state::records::ClusterRecord;
+use crate::spec::file::Mode;
+use quorate_planner::health::{reachable, sans};
+use quorate_planner::model::{Facts, Intent, NodeIntent, NodeName, Observed, Stage};
+use quorate_planner::operations::rotation;
+use quorate_planner::operations::rotation::references;
+use quorate_proto::v1::*;
+use std::collections::BTreeMap;
+
+pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Problem> {
+    let record = shared.cluster_entry(cluster)?.value;
+    let intent = desired::intent(&record);
+    let now = shared.now();
+    let mut agents = shared.agents_of(&record);
+    pace::lose_silent(&mut agents, &intent, now);
+    let facts = facts_from(shared, &record, &intent, &agents, now)?;
+    let turn = rotation::next(&facts, &intent, now);
+    let rotation = record.active.rotation().map(|rotation| {
+        let (from, to) = (rotation.other.as_ref(), &rotation.target);
+        let quiet = facts.quiet_since.filter(|_| rotation.stage == Stage::Soak);
+        RotationInfo {
+            operation: record.operation.clone().unwrap_or_default(),
+            from: from.map(desired::endpoint),
+            to: Some(desired::endpoint(to)),
+            stage: rotation.stage.word().to_owned(),
+            rolling_back: rotation.rolling_back,
+            waiting_on: turn.waits.iter().map(ToString::to_string).collect(),
+            behind: reachable::away(&facts, &intent)
+                .iter()
+                .map(|node| node.0.clone())
+                .collect(),
+            soak_ends_unix_ms: quiet.map_or(0, |since| {
+                i64::try_from(since.plus(rotation.soak_ms).0).unwrap_or(i64::MAX)
+            }),
+        }
+    });
+    Ok(ShowEndpointResponse {
+        cluster: record.name.clone(),
+        endpoint: record.spec.cluster.endpoint.clone(),
+        served_by: served_by(&record).to_owned(),
+        rotation,
+        carriers: carriers(&record, &intent, &facts, &agents),
+        members: members(&intent, &facts),
+    })
+}
+
+fn served_by(record: &ClusterRecord) -> &'static str {
+    let host = record.spec.cluster.endpoint.as_ref().map(|it| &it.host);
+    let member = record
+        .spec
+        .members()
+        .any(|node| Some(&node.config.address) == host);
+    if member {
+        return "first-member";
+    }
+    match record.spec.mode {
+        Mode::None | Mode::External | Mode::Managed if record.external => "external",
+        Mode::None => "first-member",
+        Mode::External => "external",
+        Mode::Managed => "managed",
+    }
+}
+
+fn members(intent: &Intent, facts: &Facts) -> Vec<MemberNames> {
+    let one = |node: &NodeIntent| {
+        let known = facts.node(&node.name);
+        let serving = known.endpoint.known().and_then(|it| it.serving.as_ref());
+        let served = serving.map(|it| it.names.clone()).unwrap_or_default();
+        let (missing, _) = sans::difference(&served, intent, node);
+        MemberNames {
+            node: node.name.0.clone(),
+            names: served.into_iter().collect(),
+            missing: missing.into_iter().collect(),
+            known: serving.is_some(),
+        }
+    };
+    intent.members().map(one).collect()
+}
+
+struct Judge {
+    wanted: String,
+    other: Option<String>,
+}
+
+impl Judge {
+    fn state(&self, kind: CarrierKind, value: &str) -> &'static str {
+        match kind {
+            CarrierKind::Local => "local",
+            CarrierKind::Outside | CarrierKind::User | CarrierKind::Unspecified
+                if value == self.wanted =>
+            {
+                "in-line"
+            }
+            CarrierKind::Outside | CarrierKind::Unspecified => "outside",
+            CarrierKind::User | CarrierKind::Follows if value == self.wanted => "in-line",
+            CarrierKind::User | CarrierKind::Follows if Some(value) == self.other.as_deref() => {
+                "earlier"
+            }
+            CarrierKind::User => "outside",
+            CarrierKind::Follows => "stray",
+        }
+    }
+
+    fn carrier(&self, node: &str, place: &str, value: &str, kind: CarrierKind) -> EndpointCarrier {
+        let state = self.state(kind, value);
+        let next = match state {
+            "stray" => "quorate endpoint repair",
+            "outside" => "quorate does not change it: set it to the endpoint by hand",
+            _ => "",
+        };
+        EndpointCarrier {
+            node: node.to_owned(),
+            place: place.to_owned(),
+            value: value.to_owned(),
+            state: state.to_owned(),
+            next: next.to_owned(),
+        }
+    }
+}
+
+fn carriers(
+    record: &ClusterRecord,
+    intent: &Intent,
+    facts: &Facts,
+    agents: &BTreeMap<String, AgentState>,
+) -> Vec<EndpointCarrier> {
+    let other = record.active.rotation().and_then(|it| {
+        let other = it.other.as_ref()?;
+        let present = &intent.endpoint.address;
+        Some(if present == other { &it.target } else { other }.to_string())
+    });
+    let judge = Judge {
+        wanted: intent.endpoint.address.to_string(),
+        other,
+    };
+    let mut carriers = objects(&judge, facts, agents);
+    for node in intent
+        .nodes
+        .iter()
+        .filter(|node| node.member || node.worker)
+    {
+        let reported = facts.node(&node.name).connected;
+        let report = agents.get(&node.name.0).and_then(|it| it.report.as_ref());
+        match report
+            .and_then(|it| it.endpoint.as_ref())
+            .filter(|_| reported)
+        {
+            None => carriers.push(EndpointCarrier {
+                node: node.name.0.clone(),
+                state: "unknown".into(),
+                next: format!("on {}: systemctl status quorate-agent", node.name),
+                ..EndpointCarrier::default()
+            }),
+            Some(view) => carriers.extend(
+                view.carriers
+                    .iter()
+                    .map(|it| judge.carrier(&node.name.0, &it.place, &it.value, it.kind())),
+            ),
+        }
+    }
+    let mut hosts = vec![&intent.endpoint.address.host];
+    hosts.extend(
+        record
+            .active
+            .rotation()
+            .into_iter()
+            .map(|it| &it.target.host),
+    );
+    hosts.dedup();
+    for host in hosts {
+        carriers.extend(dns::carriers(host, agents));
+    }
+    carriers.extend(join_tokens::carriers(record, agents));
+    carriers
+}
+
+/// The cluster's own objects. Nothing for a cluster without an API server.
+fn objects(
+    judge: &Judge,
+    facts: &Facts,
+    agents: &BTreeMap<String, AgentState>,
+) -> Vec<EndpointCarrier> {
+    let Observed::Known(objects) = &facts.objects else {
+        return Vec::new();
+    };
+    let follows = CarrierKind::Follows;
+    let mut carriers = vec![judge.carrier(
+        "",
+        "ConfigMap kube-system/kubeadm-config",
+        &objects.kubeadm,
+        follows,
+    )];
+    let has_info = references::has_info(objects);
+    if has_info {
+        carriers.push(judge.carrier(
+            "",
+            "ConfigMap kube-public/cluster-info",
+            &objects.info,
+            follows,
+        ));
+    }
+    if has_info && !objects.info_signed {
+        carriers.push(EndpointCarrier {
+            place: "signatures of kube-public/cluster-info".into(),
+            state: "stray".into(),
+            next: "look at kube-controller-manager: it signs for each bootstrap token".into(),
+            ..EndpointCarrier::default()
+        });
+    }
+    if !objects.proxy.is_empty() {
+        carriers.push(judge.carrier(
+            "",
+            "ConfigMap kube-system/kube-proxy",
+            &objects.proxy,
+            follows,
+        ));
+    }
+    for (NodeName(node), value) in &objects.proxies {
+        // A pod from before the first rotation says nothing of what it was started for: as kubeadm made it.
+        let value = if value.is_empty() {
+            &objects.proxy
+        } else {
+            value
+        };
+        carriers.push(judge.carrier(node, "kube-proxy's pod", value, follows));
+    }
+    let outside = agents
+        .values()
+        .filter_map(|agent| agent.report.as_ref()?.endpoint.as_ref()?.objects.as_ref())
+        .flat_map(|objects| &objects.outside);
+    let mut seen = std::collections::BTreeSet::new();
+    for carrier in outside {
+        if seen.insert(&carrier.place) {
+            carriers.push(judge.carrier("", &carrier.place, &carrier.value, CarrierKind::Outside));
+        }
+    }
+    carriers
+}

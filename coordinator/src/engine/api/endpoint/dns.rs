@@ -1,0 +1,98 @@
+//! Shows what each node resolves the endpoint's name to, and which nodes disagree with the others. quorate does not
+//! manage DNS.
+
+use crate::engine::agents::AgentState;
+use quorate_proto::v1::EndpointCarrier;
+use std::collections::BTreeMap;
+
+/// Nothing for an address, or for a name that no node has looked up.
+pub fn carriers(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<EndpointCarrier> {
+    let answers: Vec<(&str, String)> = agents
+        .iter()
+        .filter(|(_, agent)| agent.connected)
+        .filter_map(|(node, agent)| {
+            let view = agent.report.as_ref()?.endpoint.as_ref()?;
+            let mut resolved = view.resolved.iter();
+            let answer = resolved.find(|it| it.host.eq_ignore_ascii_case(host))?;
+            Some((node.as_str(), answer.addresses.join(", ")))
+        })
+        .collect();
+    let usual = usual(&answers);
+    let carrier = |(node, value): &(&str, String)| EndpointCarrier {
+        node: (*node).to_owned(),
+        place: format!("DNS: {host}"),
+        value: value.clone(),
+        state: "outside".into(),
+        next: next(node, host, value, &usual),
+    };
+    answers.iter().map(carrier).collect()
+}
+
+/// What most of them hear.
+fn usual(answers: &[(&str, String)]) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for (_, value) in answers.iter().filter(|(_, value)| !value.is_empty()) {
+        *counts.entry(value).or_default() += 1;
+    }
+    let most = counts.into_iter().max_by_key(|(_, count)| *count);
+    most.map(|(value, _)| value.to_owned()).unwrap_or_default()
+}
+
+fn next(node: &str, host: &str, value: &str, usual: &str) -> String {
+    let correct = format!("correct its name server or /etc/hosts on {node}: getent ahosts {host}");
+    match value {
+        "" => format!("the name is not resolved there; {correct}"),
+        value if value != usual => format!("others resolve it to {usual}; {correct}"),
+        _ => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::{EndpointView, NodeReport, ResolvedName};
+    use std::sync::Arc;
+
+    fn agent(addresses: &[&str]) -> AgentState {
+        let resolved = ResolvedName {
+            host: "api.example".into(),
+            addresses: addresses.iter().map(|it| (*it).to_owned()).collect(),
+        };
+        AgentState {
+            connected: true,
+            report: Some(Arc::new(NodeReport {
+                endpoint: Some(EndpointView {
+                    resolved: vec![resolved],
+                    ..EndpointView::default()
+                }),
+                ..NodeReport::default()
+            })),
+            ..AgentState::default()
+        }
+    }
+
+    #[test]
+    fn who_hears_something_else_is_told_apart() {
+        let agents: BTreeMap<String, AgentState> = [
+            ("n1", agent(&["10.0.0.5"])),
+            ("n2", agent(&["10.0.0.5"])),
+            ("n3", agent(&["10.0.0.1"])),
+            ("n4", agent(&[])),
+        ]
+        .map(|(name, agent)| (name.to_owned(), agent))
+        .into();
+        let found = carriers("API.example", &agents);
+        let seen: Vec<_> = found
+            .iter()
+            .map(|it| (it.node.as_str(), it.value.as_str(), it.next.is_empty()))
+            .collect();
+        let expected = [
+            ("n1", "10.0.0.5", true),
+            ("n2", "10.0.0.5", true),
+            ("n3", "10.0.0.1", false),
+            ("n4", "", false),
+        ];
+        assert_eq!(seen, expected);
+        assert!(carriers("10.0.0.5", &agents).is_empty());
+    }
+}

@@ -1,0 +1,352 @@
+//! `quorate status`, built from the same facts that the planner decides on.
+
+pub mod cache;
+pub mod dead_nodes;
+pub mod nodes;
+pub mod orphans;
+#[cfg(test)]
+mod tests;
+
+use crate::authority::NodeRecord;
+use crate::engine::agents::AgentState;
+use crate::engine::observe::certificates::summary;
+use crate::engine::observe::components;
+use crate::engine::observe::current::facts_from;
+use crate::engine::observe::pace::{self, FRESH_AT_REST_MS};
+use crate::engine::operations;
+use crate::engine::shared::Shared;
+use crate::engine::state::errors::unknown_cluster;
+use crate::engine::state::records::ClusterRecord;
+use crate::pages;
+use crate::store::{Key, Kind, Prefix};
+use cache::{Parts, StatusCache};
+
+use quorate_planner::model::{
+    Facts, Intent, Member, MemberList, Membership, Observed, Phase, Time, WaitingOn,
+};
+use quorate_planner::operations::renewal;
+use quorate_planner::safety::quorum;
+use quorate_planner::{health, round, safety};
+use quorate_proto::v1::*;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Certificates that are shown: the first to end. All are in `quorate certificates`.
+const CERTIFICATES: usize = 20;
+
+/// A page's token is the cluster that it goes on with, and how many of its nodes were on the pages before.
+pub async fn status(
+    shared: &Shared,
+    cache: &StatusCache,
+    request: &StatusRequest,
+) -> Result<StatusResponse, Problem> {
+    let (at, given) = pages::place(&request.page_token);
+    let mut room = pages::size(request.page_size, pages::STATUS_NODES);
+    let mut answer = coordinator(shared);
+    for name in names(shared, &request.cluster)? {
+        if name.as_str() < at {
+            continue;
+        }
+        if room == 0 {
+            answer.next_page_token = pages::token(&name, "0");
+            break;
+        }
+        // A thousand clusters take a while, in which others are served.
+        if !answer.clusters.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        // It may have been forgotten meanwhile.
+        let Some(made) = recent(shared, cache, &name)? else {
+            continue;
+        };
+        let (cluster, nodes) = &*made;
+        let given: usize = match name == at {
+            true => given.parse().unwrap_or_default(),
+            false => 0,
+        };
+        let more = nodes.len().saturating_sub(given) > room;
+        answer.clusters.push(ClusterStatus {
+            nodes: nodes.iter().skip(given).take(room).cloned().collect(),
+            ..cluster.clone()
+        });
+        if more {
+            answer.next_page_token = pages::token(&name, &(given + room).to_string());
+            break;
+        }
+        room -= answer.clusters.last().map_or(0, |it| it.nodes.len());
+    }
+    Ok(answer)
+}
+
+fn recent(
+    shared: &Shared,
+    cache: &StatusCache,
+    cluster: &str,
+) -> Result<Option<Arc<Parts>>, Problem> {
+    let revision = shared.store.revision();
+    if let Some(made) = cache.get(cluster, revision, shared.now_ms()) {
+        return Ok(Some(made));
+    }
+    let Some(wish) = shared.cached_cluster(cluster)? else {
+        return Ok(None);
+    };
+    let status = one(shared, &wish.record, &wish.intent)?;
+    Ok(Some(cache.keep(status, revision, shared.now_ms())))
+}
+
+/// That one, which there must be; without a name all.
+fn names(shared: &Shared, wanted: &str) -> Result<Vec<String>, Problem> {
+    if wanted.is_empty() {
+        let all = shared.store.revisions(&Prefix::all(Kind::Cluster));
+        return Ok(all.into_iter().map(|(name, _)| name).collect());
+    }
+    match shared.store.revision_of(&Key::cluster(wanted)) {
+        Some(_) => Ok(vec![wanted.to_owned()]),
+        None => Err(unknown_cluster(wanted)),
+    }
+}
+
+/// What is to be said of the coordinator itself.
+pub fn coordinator(shared: &Shared) -> StatusResponse {
+    StatusResponse {
+        epoch: shared.epoch,
+        version: shared.version.clone(),
+        notices: shared.store.notices(),
+        ..StatusResponse::default()
+    }
+}
+
+pub fn one(
+    shared: &Shared,
+    record: &ClusterRecord,
+    intent: &Intent,
+) -> Result<ClusterStatus, Problem> {
+    let now = shared.now();
+    let mut agents = shared.agents_of(record);
+    pace::lose_silent(&mut agents, intent, now);
+    let mut facts = facts_from(shared, record, intent, &agents, now)?;
+    let operation = record.operation.as_ref().map(|id| shared.operation(id));
+    let operation = operation.transpose()?.flatten();
+    facts.troubles = operation.map(|it| it.troubles).unwrap_or_default().into();
+    let round = round::next(&facts, intent, now);
+    let etcd = etcd(&facts, &agents);
+    let down = match record.active.shutdown() {
+        Some(_) => Vec::new(),
+        None => components::down(&components::lines(record, &agents, now)),
+    };
+    let health = match health(record, intent, &facts, &round, &etcd) {
+        "healthy" if !down.is_empty() => "degraded",
+        health => health,
+    };
+    Ok(ClusterStatus {
+        id: record.id.clone(),
+        name: record.name.clone(),
+        distribution: record.spec.cluster.distribution,
+        version: record.spec.cluster.version.clone(),
+        endpoint: record.spec.cluster.endpoint.clone(),
+        health: health.to_owned(),
+        nodes: nodes::all(record, &facts, &round, &agents, now),
+        etcd: Some(etcd),
+        load_balancers: load_balancers(record, &agents, now),
+        certificates: certificates(shared, &agents),
+        operation: record.operation.clone().unwrap_or_default(),
+        membership: membership_line(
+            &facts,
+            &round.membership,
+            record.active.shutdown().is_some(),
+        ),
+        waiting_on: [waiting_on(&facts, intent, &round, now), down].concat(),
+        orphans: orphans::shown(record, &facts, intent, now),
+        shutdown_unix: record
+            .active
+            .shutdown()
+            .and_then(|it| i64::try_from(it.since.0 / 1_000).ok())
+            .unwrap_or_default(),
+        own_certificates: Some(summary(&agents, now.0)),
+    })
+}
+
+/// Of the membership change, of a rotation, of a renewal, of dead nodes, of a stop or a start, and what of the operation under way is
+/// tried again. First what all of these may wait for: members to which nobody can connect.
+fn waiting_on(facts: &Facts, intent: &Intent, round: &round::Round, now: Time) -> Vec<String> {
+    let ended = renewal::ended(facts, intent).into_iter();
+    let ended: Vec<WaitingOn> = ended.map(WaitingOn::CertificatesEnded).collect();
+    let operation = intent.operation.as_ref().map(operations::of);
+    let shown = operation.is_none_or(|it| it.shows_waits());
+    let again = facts.troubles.iter().filter(|it| !it.given_up());
+    let again: Vec<WaitingOn> = again
+        .filter_map(|it| facts.backoff(it.kind, &it.subject, now))
+        .collect();
+    let mut lines: Vec<String> = ended
+        .iter()
+        .chain(round.membership.waits())
+        .chain(round.operation.waits.iter().filter(|_| shown))
+        .chain(&round.dead.waits)
+        .chain(&again)
+        .map(ToString::to_string)
+        .collect();
+    // A removal that is held back says so too.
+    let mut told = BTreeSet::new();
+    lines.retain(|line| told.insert(line.clone()));
+    lines
+}
+
+fn membership_line(facts: &Facts, membership: &Membership, stands: bool) -> String {
+    if stands {
+        return String::new();
+    }
+    if let Some(change) = &facts.change {
+        return format!("{:?} of {} holds the slot", change.kind, change.node).to_lowercase();
+    }
+    match membership {
+        Membership::Settled => "settled".into(),
+        Membership::Underway(kind, node) => format!("{node}: {}", kind.properties().description),
+        Membership::Wait(reasons) if reasons.is_empty() => "not formed yet".into(),
+        Membership::Wait(_) => "waits".into(),
+        Membership::Begin(change, _) => format!("{} is next", change.node),
+        Membership::Continue(_)
+        | Membership::Complete(_)
+        | Membership::Abandon(_)
+        | Membership::Release(_) => "under way".into(),
+    }
+}
+
+fn health(
+    record: &ClusterRecord,
+    intent: &Intent,
+    facts: &Facts,
+    round: &round::Round,
+    etcd: &EtcdStatus,
+) -> &'static str {
+    if let Some(health) = operations::current(record).and_then(|it| it.health(record)) {
+        return health;
+    }
+    if record.founder.is_none() || (record.operation.is_some() && etcd.voters == 0) {
+        return "forming";
+    }
+    if !etcd.known {
+        return "unknown";
+    }
+    if etcd.failure_tolerance < 0 {
+        return "unavailable";
+    }
+    let all_ready = round.progress.values().all(|p| p.phase == Phase::Ready);
+    let all_serve = intent
+        .members()
+        .all(|node| health::serves(facts, intent, node) == Some(true));
+    if all_ready && all_serve && etcd.healthy_voters == etcd.voters {
+        "healthy"
+    } else {
+        "degraded"
+    }
+}
+
+fn etcd(facts: &Facts, agents: &BTreeMap<String, AgentState>) -> EtcdStatus {
+    let MemberList::Known(members) = &facts.etcd.list else {
+        return EtcdStatus::default();
+    };
+    let voters = members.iter().filter(|m| !m.learner).count();
+    let healthy = safety::healthy_voters(members);
+    let newest = members
+        .iter()
+        .filter_map(|m| m.health.known())
+        .map(|h| h.applied)
+        .max()
+        .unwrap_or(0);
+    EtcdStatus {
+        known: true,
+        voters: voters as u32,
+        healthy_voters: healthy as u32,
+        learners: (members.len() - voters) as u32,
+        quorum: quorum::quorum(voters) as u32,
+        failure_tolerance: quorum::tolerance(voters, healthy) as i32,
+        members: members
+            .iter()
+            .map(|member| etcd_row(member, newest, agents))
+            .collect(),
+    }
+}
+
+fn etcd_row(member: &Member, newest: u64, agents: &BTreeMap<String, AgentState>) -> EtcdRow {
+    let name = member.name.clone().unwrap_or_default();
+    let view = agents
+        .get(&name)
+        .and_then(|a| a.report.as_ref()?.etcd.clone())
+        .unwrap_or_default();
+    let mut row = EtcdRow {
+        id: member.id,
+        name,
+        peer_url: member.peer_url.clone(),
+        learner: member.learner,
+        healthy: safety::healthy_voters(std::slice::from_ref(member)) == 1,
+        version: view.version,
+        ..EtcdRow::default()
+    };
+    match &member.health {
+        Observed::Unknown if member.started() => row.detail = "its agent does not report it".into(),
+        Observed::Unknown => row.detail = "not started".into(),
+        Observed::Known(health) => {
+            row.leader = health.leader == member.id;
+            row.term = health.term;
+            row.applied_index = health.applied;
+            row.lag = newest.saturating_sub(health.applied);
+            row.db_size = health.db_size;
+            row.alarms = health.alarms.join(",");
+        }
+    }
+    row
+}
+
+fn load_balancers(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+    now: Time,
+) -> Vec<LoadBalancerStatus> {
+    record
+        .spec
+        .nodes
+        .iter()
+        .filter(|node| node.config.load_balancer)
+        .map(|node| {
+            let agent = agents.get(&node.config.name);
+            let fresh = agent
+                .filter(|a| a.connected && now.0.saturating_sub(a.reported_ms) <= FRESH_AT_REST_MS);
+            let view = fresh.and_then(|a| a.report.as_ref()?.load_balancer.clone());
+            let detail = match (&view, fresh) {
+                (Some(view), _) if view.running || view.problem.is_some() => view
+                    .problem
+                    .as_ref()
+                    .map(|p| p.what.clone())
+                    .unwrap_or_default(),
+                (Some(_), _) | (None, Some(_)) => "not configured yet".into(),
+                (None, None) => "its agent does not report".into(),
+            };
+            let view = view.unwrap_or_default();
+            LoadBalancerStatus {
+                node: node.config.name.clone(),
+                running: view.running,
+                backends: view.backends,
+                detail,
+            }
+        })
+        .collect()
+}
+
+/// The agents' own certificates, the next to end first. Renewed by themselves: one near its end means that its agent is away.
+fn certificates(shared: &Shared, agents: &BTreeMap<String, AgentState>) -> Vec<CertificateStatus> {
+    let mut certificates: Vec<CertificateStatus> = agents
+        .values()
+        .filter_map(|agent| {
+            let record = shared.store.read::<NodeRecord>(&Key::node(&agent.node_id));
+            let record = record.ok().flatten()?;
+            Some(CertificateStatus {
+                owner: agent.name.clone(),
+                name: "agent".to_owned(),
+                expires_unix: record.certificate_expires_unix,
+            })
+        })
+        .collect();
+    certificates.sort_by_key(|certificate| certificate.expires_unix);
+    certificates.truncate(CERTIFICATES);
+    certificates
+}

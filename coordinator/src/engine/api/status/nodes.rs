@@ -1,0 +1,94 @@
+//! The status of each node.
+
+use super::dead_nodes;
+use crate::engine::agents::AgentState;
+use crate::engine::state::node_index::roles;
+use crate::engine::state::records::ClusterRecord;
+use quorate_planner::model::{Facts, NodeName, Phase, Time};
+use quorate_planner::round;
+use quorate_proto::v1::{ClusterNodeStatus, KubeNode};
+use std::collections::BTreeMap;
+
+/// Kubernetes takes up to 50 s to notice that a kubelet is gone: until then its word for a node whose agent is silent is an old one.
+const KUBERNETES_NOTICES_MS: u64 = 60_000;
+
+pub fn all(
+    record: &ClusterRecord,
+    facts: &Facts,
+    round: &round::Round,
+    agents: &BTreeMap<String, AgentState>,
+    now: Time,
+) -> Vec<ClusterNodeStatus> {
+    let kube = kube_nodes(agents);
+    record
+        .spec
+        .nodes
+        .iter()
+        .map(|node| {
+            let name = NodeName(node.config.name.clone());
+            let known = facts.node(&name);
+            let silent = agents.get(&name.0).filter(|_| !known.connected);
+            let last_seen_ms = silent.map_or(0, |agent| agent.heard_ms);
+            let unsure = silent.is_some() && now.since(Time(last_seen_ms)) < KUBERNETES_NOTICES_MS;
+            let progress = round.progress.get(&name);
+            let state = dead_nodes::detail(&round.dead, facts, agents.get(&name.0), &name);
+            let object = kube.get(&node.config.name);
+            let component = if record.spec.is_kubeadm() {
+                "kubelet"
+            } else {
+                "etcd"
+            };
+            let version = agents.get(&name.0).and_then(|agent| {
+                agent
+                    .report
+                    .as_ref()?
+                    .host
+                    .as_ref()?
+                    .versions
+                    .get(component)
+                    .cloned()
+            });
+            ClusterNodeStatus {
+                name: name.0.clone(),
+                roles: roles(&node.config),
+                address: node.config.address.clone(),
+                zone: node.config.zone.clone(),
+                connected: known.connected,
+                phase: progress
+                    .map(|p| p.phase.word().to_owned())
+                    .unwrap_or_default(),
+                version: version.unwrap_or_default(),
+                ready: object.map_or(progress.is_some_and(|p| p.phase == Phase::Ready), |o| {
+                    o.ready && !unsure
+                }),
+                detail: match (progress, object) {
+                    _ if state.is_some() => state.unwrap_or_default(),
+                    (Some(p), _) if !p.detail.is_empty() => p.detail.clone(),
+                    (_, Some(object)) if !object.ready => {
+                        format!("Node is not Ready: {}", object.reason)
+                    }
+                    _ => String::new(),
+                },
+                last_seen_unix_ms: i64::try_from(last_seen_ms).unwrap_or(i64::MAX),
+            }
+        })
+        .collect()
+}
+
+/// The newest list of Node objects that any control plane reported.
+fn kube_nodes(agents: &BTreeMap<String, AgentState>) -> BTreeMap<String, KubeNode> {
+    let newest = agents
+        .values()
+        .filter(|agent| agent.connected)
+        .filter_map(|agent| Some((agent.reported_ms, agent.report.as_ref()?.kube.as_ref()?)))
+        .filter(|(_, kube)| kube.nodes_known)
+        .max_by_key(|(at, _)| *at);
+    newest
+        .map(|(_, kube)| {
+            kube.nodes
+                .iter()
+                .map(|n| (n.name.clone(), n.clone()))
+                .collect()
+        })
+        .unwrap_or_default()
+}

@@ -1,0 +1,100 @@
+//! The health that is shown for a silent member and for components that are down.
+
+use crate::engine::api::EngineApi;
+use crate::engine::api::service::Engine;
+use crate::engine::testing::World;
+use crate::engine::tests::{apply, end, start};
+use crate::store::Store;
+use quorate_proto::v1::{CheckRequest, ClusterStatus, Finding, Problem, Severity, StatusRequest};
+use std::sync::Arc;
+use std::time::Duration;
+
+const FILE: &str = "name: c\ndistribution: etcd\nnodes:\n\
+    \x20 - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
+    \x20 - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
+    \x20 - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
+
+async fn status(engine: &Engine) -> ClusterStatus {
+    let status = engine.status("admin/test", StatusRequest::default()).await;
+    status.expect("status").clusters.remove(0)
+}
+
+/// Its power has gone, and its session stands for another half minute.
+#[tokio::test(start_paused = true)]
+async fn a_dead_member_does_not_look_healthy_for_long() {
+    let world = World::new(&["n1", "n2", "n3"]);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
+    end(&engine, &operation).await;
+    if let Some(node) = world.state().nodes.get_mut("n3") {
+        assert_eq!(node.beats_ms, 2_000, "silence would mean nothing");
+        (node.alive, node.lingers) = (false, true);
+    }
+    assert_eq!(status(&engine).await.health, "healthy", "nobody can know");
+    tokio::time::sleep(Duration::from_secs(7)).await;
+
+    let shown = status(&engine).await;
+    assert_eq!(shown.health, "degraded", "{shown:#?}");
+    let node = shown.nodes.iter().find(|it| it.name == "n3");
+    let node = node.expect("n3 is shown");
+    assert!(!node.connected && !node.ready, "{node:?}");
+    let now_ms = i64::try_from(world.now_ms()).expect("a time");
+    let silent_ms = now_ms - node.last_seen_unix_ms;
+    assert!((7_000..8_000).contains(&silent_ms), "{silent_ms}");
+    let etcd = shown.etcd.unwrap_or_default();
+    assert_eq!((etcd.healthy_voters, etcd.voters), (2, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_is_degraded_while_a_component_is_down() {
+    let world = World::new(&["n1", "n2", "n3"]);
+    world.state().kubernetes = true;
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let file = FILE
+        .replace(
+            "distribution: etcd",
+            "distribution: kubeadm\nversion: v1.33.13",
+        )
+        .replace("[etcd]", "[control-plane]");
+    let (operation, _) = apply(&engine, file).await.expect("applied");
+    end(&engine, &operation).await;
+    assert_eq!(status(&engine).await.health, "healthy", "older agents");
+
+    let finding = |name: &str, severity: Severity| Finding {
+        name: name.to_owned(),
+        severity: severity as i32,
+        problem: Some(Problem::new("x", "it crashes").because("bad flag")),
+    };
+    let (up, down) = (Severity::Ok, Severity::Fatal);
+    for (dns, scheduler_of_n2, expected) in [
+        ([up, down, down], up, None),
+        ([down, down, down], up, Some("DNS")),
+        ([up, up, up], down, Some("Scheduler")),
+    ] {
+        for ((name, node), dns) in world.state().nodes.iter_mut().zip(dns) {
+            let scheduler = if name == "n2" { scheduler_of_n2 } else { up };
+            node.components = (
+                vec![finding("DNS", dns)],
+                vec![finding("Scheduler", scheduler)],
+            );
+        }
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        let shown = status(&engine).await;
+        assert_eq!(shown.health, expected.map_or("healthy", |_| "degraded"));
+        let reason = expected.map(|name| format!("{name} to recover: it crashes (bad flag)"));
+        assert_eq!(shown.waiting_on, Vec::from_iter(reason));
+
+        let checked = engine.check("admin/test", CheckRequest::default()).await;
+        let findings = checked
+            .expect("check")
+            .lines
+            .into_iter()
+            .filter_map(|it| it.finding);
+        let findings: Vec<Finding> = findings
+            .filter(|it| it.name == "DNS" || it.name == "Scheduler")
+            .collect();
+        assert_eq!(findings.len(), 4);
+        let failed = findings.iter().find(|it| it.severity() == down);
+        assert_eq!(failed.map(|it| it.name.as_str()), expected);
+    }
+}

@@ -1,0 +1,67 @@
+//! Signs a user's client certificate on a control plane, because the cluster's CAs never leave the control planes.
+
+use crate::engine::execute::query;
+use crate::engine::observe::current::current_facts;
+use crate::engine::shared::Shared;
+use crate::engine::state::cache::CachedCluster;
+use crate::engine::state::errors::unknown_cluster;
+use crate::store::Transaction;
+use quorate_planner::health;
+use quorate_planner::model::NodeName;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Problem, SignClient, SignUserRequest, SignUserResponse};
+use std::sync::Arc;
+
+const SIGN_SECONDS: u32 = 20;
+/// Largest validity that is signed for a user: longer ones belong to a renewal.
+const MAX_USER_SECONDS: u32 = 365 * 24 * 3600;
+
+pub async fn sign_user(
+    shared: &Arc<Shared>,
+    caller: &str,
+    request: SignUserRequest,
+) -> Result<SignUserResponse, Problem> {
+    let CachedCluster { record, intent, .. } = shared
+        .cached_cluster(&request.cluster)?
+        .ok_or_else(|| unknown_cluster(&request.cluster))?;
+    let now = shared.now();
+    let facts = current_facts(shared, &record, &intent, now)?;
+    let member: NodeName = health::api_member(&facts, &intent).ok_or_else(|| {
+        Problem::new(
+            "cluster-not-ready",
+            "no member serves now, so nothing can be signed",
+        )
+        .at(record.name.clone())
+        .next(format!("quorate status {}", record.name))
+    })?;
+    let kubeadm = record.spec.is_kubeadm();
+    let action = Action::SignClient(SignClient {
+        csr_pem: request.csr_pem,
+        common_name: request.user.clone(),
+        // kubeadm's own group of administrators, bound to cluster-admin by a binding that can be withdrawn.
+        organization: if kubeadm {
+            vec!["kubeadm:cluster-admins".into()]
+        } else {
+            Vec::new()
+        },
+        validity_seconds: request.validity_seconds.min(MAX_USER_SECONDS),
+    });
+    let audit = Transaction::new().audit(
+        caller,
+        "sign-user",
+        format!(
+            "{}: {} for {} s",
+            record.name, request.user, request.validity_seconds
+        ),
+    );
+    shared.commit(audit).await?;
+    let result =
+        query::succeeded(query::run(shared, &record, &member.0, SIGN_SECONDS, action).await?)?;
+    Ok(SignUserResponse {
+        certificate_pem: result.client_certificate_pem,
+        authority_pem: result.authority_pem,
+        endpoint: record.spec.cluster.endpoint.clone(),
+        distribution: record.spec.cluster.distribution,
+        cluster: record.name.clone(),
+    })
+}

@@ -1,0 +1,157 @@
+//! What watchers are told, and when.
+
+use super::*;
+use crate::engine::agents::AgentEvent;
+use crate::engine::api::EngineApi;
+use crate::engine::events::status::WATCHERS;
+use crate::engine::testing::World;
+use crate::engine::tests::large_clusters::file;
+use crate::engine::tests::{apply, end, start};
+use crate::pages;
+use crate::store::{Key, Store, Transaction};
+use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
+use quorate_proto::v1::{StatusRequest, WatchStatusRequest};
+use tokio_stream::StreamExt;
+
+fn node(n: usize, phase: &str) -> ClusterNodeStatus {
+    ClusterNodeStatus {
+        name: format!("w{n:05}"),
+        phase: phase.to_owned(),
+        ..ClusterNodeStatus::default()
+    }
+}
+
+fn look(nodes: Vec<ClusterNodeStatus>) -> StatusSnapshot {
+    let rest = ClusterStatus {
+        name: "c".to_owned(),
+        ..ClusterStatus::default()
+    };
+    StatusSnapshot { rest, nodes }
+}
+
+#[test]
+fn of_ten_thousand_nodes_one_is_told_that_has_changed() {
+    let all = || (0..10_000).map(|n| node(n, "ready")).collect::<Vec<_>>();
+    let before = look(all());
+    let first = difference("c", &StatusSnapshot::default(), &before);
+    let sizes: Vec<usize> = first.iter().map(|event| event.nodes.len()).collect();
+    assert_eq!(sizes, [pages::STATUS_NODES; 2]);
+    assert!(first[0].status.is_some() && first[1].status.is_none());
+    assert_eq!(difference("c", &before, &look(all())), []);
+    let mut now = all();
+    now[7] = node(7, "failed");
+    now.swap(1, 2);
+    now.remove(9);
+    let news = difference("c", &before, &look(now));
+    let expected = StatusEvent {
+        cluster: "c".to_owned(),
+        nodes: vec![node(7, "failed")],
+        gone: vec!["w00009".to_owned()],
+        ..StatusEvent::default()
+    };
+    assert_eq!(news, [expected]);
+}
+
+/// Through the engine: a node that falls silent is one node to tell, and those who watch share the look at its cluster.
+#[tokio::test(start_paused = true)]
+async fn a_lost_node_is_told_alone() {
+    const BALANCERS: usize = 60;
+    let names: Vec<String> = (0..BALANCERS).map(|n| format!("lb{n}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
+    let world = World::new(&names);
+    let store = Arc::new(Store::in_memory());
+    let engine = start(&world, &store);
+    let (operation, _) = apply(&engine, file(BALANCERS)).await.expect("applied");
+    end(&engine, &operation).await;
+    let watch = async || {
+        let all = WatchStatusRequest::default();
+        engine.watch_status("admin/test", all).await.expect("watch")
+    };
+    let mut watches = [watch().await, watch().await];
+    for events in &mut watches {
+        let mut nodes = 0;
+        while let Some(Ok(event)) = events.next().await {
+            nodes += event.nodes.len();
+            if !event.more {
+                break;
+            }
+        }
+        assert_eq!(nodes, BALANCERS + 1);
+    }
+    assert_eq!(engine.shared.status_events.watchers(), 2);
+    let events = world.state().events.clone().expect("the engine listens");
+    world.state().nodes.get_mut("lb7").expect("lb7").alive = false;
+    let lost = AgentEvent::Disconnected("lb7".to_owned());
+    events.send(lost).await.expect("sent");
+    for events in &mut watches {
+        let told = loop {
+            let event = events.next().await.expect("goes on").expect("no problem");
+            if !event.nodes.is_empty() {
+                break event.nodes;
+            }
+        };
+        let told: Vec<_> = told.iter().map(|it| (&*it.name, it.connected)).collect();
+        assert_eq!(told, [("lb7", false)]);
+    }
+    let forget = Transaction::new().delete(Key::cluster("c"));
+    store.commit(forget).await.expect("deleted");
+    engine.shared.status_events.moved("c");
+    for events in &mut watches {
+        let gone = loop {
+            let event = events.next().await.expect("goes on").expect("no problem");
+            if event.forgotten {
+                break event.cluster;
+            }
+        };
+        assert_eq!(gone, "c");
+    }
+    drop(watches);
+    while engine.shared.status_events.watchers() > 0 {
+        tokio::time::sleep(TOGETHER).await;
+    }
+    engine.stop();
+}
+
+#[tokio::test(start_paused = true)]
+async fn watchers_are_bounded() {
+    let world = World::new(&["n1"]);
+    let store = Arc::new(Store::in_memory());
+    let engine = start(&world, &store);
+    let mut watches = Vec::new();
+    for _ in 0..WATCHERS {
+        watches.push(watch(&engine.shared, String::new()).expect("a place"));
+    }
+    let refused = watch(&engine.shared, String::new()).err();
+    assert_eq!(refused.expect("refused").code, "exhausted-watchers");
+    let unknown = watch(&engine.shared, "x".to_owned()).err();
+    assert_eq!(unknown.expect("refused").code, "not-found-cluster");
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_of_status_are_the_whole() {
+    let names: Vec<String> = (0..5).map(|n| format!("lb{n}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
+    let world = World::new(&names);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (operation, _) = apply(&engine, file(5)).await.expect("applied");
+    end(&engine, &operation).await;
+    let mut request = StatusRequest {
+        page_size: 4,
+        ..StatusRequest::default()
+    };
+    let mut sizes = Vec::new();
+    let mut nodes = Vec::new();
+    loop {
+        let page = engine.status("admin/test", request.clone()).await;
+        let mut page = page.expect("a page");
+        let cluster = page.clusters.remove(0);
+        sizes.push(cluster.nodes.len());
+        nodes.extend(cluster.nodes.into_iter().map(|node| node.name));
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(sizes, [4, 2]);
+    assert_eq!(nodes, ["n1", "lb0", "lb1", "lb2", "lb3", "lb4"]);
+}

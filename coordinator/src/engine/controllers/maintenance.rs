@@ -1,0 +1,53 @@
+//! Repairs the endpoint on nodes that were unreachable during a rotation, and renews certificates before they expire.
+
+use crate::engine::observe::certificates;
+use crate::engine::observe::view::View;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::rotation::admit;
+use crate::engine::state::kind::OperationKind;
+use crate::store::Transaction;
+use quorate_planner::model::{ActiveOperation, Time};
+use quorate_planner::operations::rotation;
+use quorate_proto::v1::Problem;
+
+/// Before what failed is begun by itself once more: it was tried three times then, and there are months for a certificate.
+const BACKOFF_MS: u64 = 60 * 60 * 1_000;
+
+#[derive(Default)]
+pub struct Maintenance {
+    /// When an operation that the coordinator had started last failed.
+    failed_ms: Option<u64>,
+}
+
+impl Maintenance {
+    pub fn back_off(&mut self, now: Time) {
+        self.failed_ms = Some(now.0);
+    }
+
+    /// Starts the operation that is due, if the cluster is idle. Returns whether it started one.
+    pub async fn start_due(&self, admission: &Admission<'_>, view: &View) -> Result<bool, Problem> {
+        let is_recent = |failed_ms| view.now.since(Time(failed_ms)) < BACKOFF_MS;
+        if view.at_work() || self.failed_ms.is_some_and(is_recent) {
+            return Ok(false);
+        }
+        let (kind, operation) = if rotation::returned(&view.facts, &view.intent) {
+            let repair = admit::repair_state(&view.record);
+            (
+                OperationKind::EndpointRepair,
+                ActiveOperation::Rotation(repair),
+            )
+        } else if let Some(renewal) = certificates::due(&view.record, &view.agents, view.now.0) {
+            (
+                OperationKind::CertificatesRenew,
+                ActiveOperation::Renewal(renewal),
+            )
+        } else {
+            return Ok(false);
+        };
+        let record = view.record.with(operation);
+        admission
+            .begin(kind, record, Some(view.stored), Transaction::new())
+            .await?;
+        Ok(true)
+    }
+}

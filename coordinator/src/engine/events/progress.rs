@@ -1,0 +1,153 @@
+//! Debounces the progress of nodes. Between two steps a node briefly waits for its next report, and an event for each
+//! of these waits would hide the waits that matter.
+
+use super::operation::Nodes;
+use quorate_planner::model::{NodeName, Phase, Time};
+use quorate_planner::progress::Progress;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Three reports of an agent at work, which come twice a second: a wait that survives these is one.
+const MOMENT_MS: u64 = 1_500;
+
+#[derive(Default)]
+pub struct ProgressReporter {
+    /// Whose it is.
+    pub operation: String,
+    nodes: Arc<Nodes>,
+    /// Nodes with nothing at work that are still told of as they were before: since when.
+    idle: BTreeMap<NodeName, Time>,
+}
+
+impl ProgressReporter {
+    pub fn of(operation: &str) -> Self {
+        Self {
+            operation: operation.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether nothing has been reported yet.
+    pub fn is_empty(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
+    /// What is to be told of all nodes, if that is something new.
+    pub fn take(
+        &mut self,
+        observed: &BTreeMap<NodeName, Progress>,
+        now: Time,
+    ) -> Option<Arc<Nodes>> {
+        let nodes: Nodes = observed
+            .iter()
+            .map(|(name, progress)| (name.clone(), self.one(name, progress, now).clone()))
+            .collect();
+        self.idle.retain(|name, _| observed.contains_key(name));
+        if nodes == *self.nodes {
+            return None;
+        }
+        self.nodes = Arc::new(nodes);
+        Some(Arc::clone(&self.nodes))
+    }
+
+    fn one<'a>(&'a mut self, name: &NodeName, observed: &'a Progress, now: Time) -> &'a Progress {
+        let Some(told) = self.nodes.get(name) else {
+            return observed;
+        };
+        // A ready node's detail is what the whole operation waits for.
+        let waits =
+            observed.idle || (observed.phase == Phase::Ready && !observed.detail.is_empty());
+        if !waits || observed == told {
+            self.idle.remove(name);
+            return observed;
+        }
+        let since = *self.idle.entry(name.clone()).or_insert(now);
+        if now.since(since) < MOMENT_MS {
+            told
+        } else {
+            observed
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn progress(phase: Phase, detail: &str, idle: bool) -> Progress {
+        Progress {
+            phase,
+            detail: detail.into(),
+            may_pass: true,
+            idle,
+        }
+    }
+
+    /// What is told of one node, observation by observation.
+    fn told(observations: &[(u64, &Progress)]) -> Vec<String> {
+        let mut told = ProgressReporter::default();
+        let mut lines = Vec::new();
+        for (at, observed) in observations {
+            let nodes = BTreeMap::from([(NodeName("n1".into()), (*observed).clone())]);
+            if let Some(nodes) = told.take(&nodes, Time(*at)) {
+                lines.extend(nodes.values().map(|it| it.detail.clone()));
+            }
+        }
+        lines
+    }
+
+    #[test]
+    fn a_moment_between_two_steps_is_not_told() {
+        let (one, two) = (
+            progress(Phase::Install, "installing", false),
+            progress(Phase::Join, "joining", false),
+        );
+        let turn = progress(Phase::Waiting, "its turn", true);
+        let other = progress(Phase::Waiting, "n2 first", true);
+        let steps = [(0, &one), (500, &turn), (900, &other), (1_900, &two)];
+        assert_eq!(told(&steps), ["installing", "joining"]);
+    }
+
+    #[test]
+    fn a_wait_that_lasts_is_told_with_its_latest_reason() {
+        let work = progress(Phase::Install, "installing", false);
+        let turn = progress(Phase::Waiting, "its turn", true);
+        let other = progress(Phase::Waiting, "n2 first", true);
+        let lasts = [(0, &work), (10, &turn), (500, &other), (1_510, &other)];
+        assert_eq!(told(&lasts), ["installing", "n2 first"]);
+        // Each wait counts from its own beginning.
+        let twice = [
+            (0, &work),
+            (10, &turn),
+            (1_400, &work),
+            (1_500, &turn),
+            (2_900, &turn),
+        ];
+        assert_eq!(told(&twice), ["installing"]);
+        assert_eq!(
+            told(&[(0, &turn), (1, &turn)]),
+            ["its turn"],
+            "the first state at once"
+        );
+    }
+
+    #[test]
+    fn a_short_wait_of_a_rotation_is_not_reported() {
+        let step = progress(Phase::Endpoint, "probing", false);
+        let short = progress(Phase::Ready, "n1 is being changed", false);
+        let long = progress(Phase::Ready, "soaking", false);
+        let steps = [(0, &step), (10, &short), (500, &long), (1_600, &long)];
+        assert_eq!(told(&steps), ["probing", "soaking"]);
+    }
+
+    #[test]
+    fn ends_are_told_at_once() {
+        let work = progress(Phase::Finish, "finishing", false);
+        let ready = progress(Phase::Ready, "", false);
+        let failed = progress(Phase::Failed, "failed", false);
+        assert_eq!(
+            told(&[(0, &work), (1, &ready), (2, &failed)]),
+            ["finishing", "", "failed"]
+        );
+    }
+}

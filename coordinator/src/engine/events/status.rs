@@ -1,0 +1,145 @@
+//! Counts the changes to each cluster, shares one status snapshot among all watchers, and computes the events between
+//! two snapshots.
+
+use crate::engine::mutex::lock;
+use crate::pages;
+use crate::store::Revision;
+use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus, Problem, StatusEvent};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, Weak};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+/// Each compares all nodes that it watches whenever one of them has moved.
+pub const WATCHERS: usize = 64;
+
+/// A cluster as it was seen: its nodes, and all else.
+#[derive(Default)]
+pub struct StatusSnapshot {
+    pub rest: ClusterStatus,
+    pub nodes: Vec<ClusterNodeStatus>,
+}
+
+/// How often something has moved: the record, and what a round of the cluster looked at.
+pub type Count = (Revision, u64);
+
+pub struct StatusEvents {
+    counts: Mutex<BTreeMap<String, u64>>,
+    any: watch::Sender<()>,
+    /// The last look at each cluster, for as long as a watcher holds it: all of them share one.
+    looks: tokio::sync::Mutex<BTreeMap<String, (Count, Weak<StatusSnapshot>)>>,
+    places: Arc<Semaphore>,
+}
+
+impl Default for StatusEvents {
+    fn default() -> Self {
+        StatusEvents {
+            counts: Mutex::default(),
+            any: watch::Sender::default(),
+            looks: tokio::sync::Mutex::default(),
+            places: Arc::new(Semaphore::new(WATCHERS)),
+        }
+    }
+}
+
+impl StatusEvents {
+    /// After each round of a cluster.
+    pub fn moved(&self, cluster: &str) {
+        let mut counts = lock(&self.counts);
+        match counts.get_mut(cluster) {
+            Some(count) => *count += 1,
+            None => {
+                counts.insert(cluster.to_owned(), 1);
+            }
+        }
+        drop(counts);
+        self.any.send_replace(());
+    }
+
+    pub fn forget(&self, cluster: &str) {
+        lock(&self.counts).remove(cluster);
+    }
+
+    pub fn count(&self, cluster: &str) -> u64 {
+        lock(&self.counts).get(cluster).copied().unwrap_or_default()
+    }
+
+    /// Signals a change to any cluster.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.any.subscribe()
+    }
+
+    /// A watcher holds its permit for as long as it watches.
+    pub fn admit_watcher(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
+            let what = format!("{WATCHERS} others watch the status already");
+            Problem::new("exhausted-watchers", what).next("quorate status, without --watch")
+        })
+    }
+
+    pub fn watchers(&self) -> usize {
+        WATCHERS - self.places.available_permits()
+    }
+
+    /// None: it was forgotten just now.
+    pub async fn look(
+        &self,
+        cluster: &str,
+        count: Count,
+        status: impl FnOnce() -> Result<Option<ClusterStatus>, Problem>,
+    ) -> Result<Option<Arc<StatusSnapshot>>, Problem> {
+        let mut looks = self.looks.lock().await;
+        let held = looks.get(cluster).filter(|(of, _)| *of >= count);
+        if let Some(look) = held.and_then(|(_, look)| look.upgrade()) {
+            return Ok(Some(look));
+        }
+        let Some(mut rest) = status()? else {
+            looks.remove(cluster);
+            return Ok(None);
+        };
+
+        let nodes = std::mem::take(&mut rest.nodes);
+        let look = Arc::new(StatusSnapshot { rest, nodes });
+        if !looks.contains_key(cluster) {
+            looks.retain(|_, (_, held)| held.strong_count() > 0);
+        }
+        looks.insert(cluster.to_owned(), (count, Arc::downgrade(&look)));
+        Ok(Some(look))
+    }
+}
+
+/// None: nothing that is shown has changed. More than one where there are many nodes.
+pub fn difference(
+    cluster: &str,
+    before: &StatusSnapshot,
+    now: &StatusSnapshot,
+) -> Vec<StatusEvent> {
+    let known: HashMap<&str, &ClusterNodeStatus> = before
+        .nodes
+        .iter()
+        .map(|node| (node.name.as_str(), node))
+        .collect();
+    let is_new = |node: &&ClusterNodeStatus| known.get(node.name.as_str()) != Some(node);
+    let nodes: Vec<ClusterNodeStatus> = now.nodes.iter().filter(is_new).cloned().collect();
+    let mut gone = known;
+    for node in &now.nodes {
+        gone.remove(node.name.as_str());
+    }
+    let mut gone: Vec<String> = gone.into_keys().map(str::to_owned).collect();
+    gone.sort_unstable();
+    let rest = (before.rest != now.rest).then(|| now.rest.clone());
+    if rest.is_none() && nodes.is_empty() && gone.is_empty() {
+        return Vec::new();
+    }
+    let event = |nodes: &[ClusterNodeStatus]| StatusEvent {
+        cluster: cluster.to_owned(),
+        nodes: nodes.to_vec(),
+        ..StatusEvent::default()
+    };
+    let mut parts = nodes.chunks(pages::STATUS_NODES);
+    let first = StatusEvent {
+        status: rest,
+        gone,
+        ..event(parts.next().unwrap_or_default())
+    };
+    std::iter::once(first).chain(parts.map(event)).collect()
+}

@@ -1,0 +1,20 @@
+//! Turns the planner's steps into orders, stores and sends them, and records their results. An order is always stored
+//! before it is sent.
+
+pub mod completion;
+pub mod context;
+pub mod delivery;
+pub mod dispatch;
+pub mod failures;
+pub mod interrupt;
+pub mod membership;
+pub mod orders;
+pub mod out_of_service;
+pub mod pacer;
+pub mod preflight;
+pub mod preflight_retry;
+pub mod prerequisites;
+pub mod query;
+pub mod results;
+pub mod snapshots;
+pub mod storage;

@@ -1,0 +1,97 @@
+//! Ends an operation: stores its outcome and sends its last event.
+
+use super::context::Context;
+use crate::engine::events::progress::ProgressReporter;
+use crate::engine::observe::view::View;
+use crate::engine::state::history;
+use crate::engine::state::records::{ClusterRecord, OperationRecord, OperationState};
+use crate::store::Key;
+use quorate_planner::model::StepKind;
+use quorate_planner::round;
+use quorate_proto::v1::Problem;
+use std::sync::Arc;
+
+/// Ends the running operation as done, and stores `record` in the same transaction.
+pub async fn succeed(cx: &mut Context, view: &View, record: ClusterRecord) -> Result<(), Problem> {
+    end(cx, view, record, OperationState::Done, None).await
+}
+
+/// Ends the running operation, and stores `record` in the same transaction.
+pub async fn end(
+    cx: &mut Context,
+    view: &View,
+    record: ClusterRecord,
+    state: OperationState,
+    problem: Option<Problem>,
+) -> Result<(), Problem> {
+    match ended(cx, view, state) {
+        Some(operation) => {
+            store(
+                cx,
+                view,
+                record,
+                OperationRecord {
+                    problem,
+                    ..operation
+                },
+            )
+            .await
+        }
+        None => Ok(()),
+    }
+}
+
+/// The final record of the running operation, if there is one.
+pub fn ended(cx: &Context, view: &View, state: OperationState) -> Option<OperationRecord> {
+    let mut operation = view.operation.clone()?;
+    operation.troubles.clone_from(&cx.troubles);
+    Some(operation.ended(state, view.now.0))
+}
+
+/// Stores the final record of an operation together with the cluster's record.
+pub async fn store(
+    cx: &mut Context,
+    view: &View,
+    mut record: ClusterRecord,
+    operation: OperationRecord,
+) -> Result<(), Problem> {
+    record.operation = None;
+    let detail = format!("{}: {}", operation.id, operation.state.word());
+    let transaction = view
+        .if_unchanged()
+        .put(Key::operation(&operation.id), &operation)
+        .put(Key::cluster(&record.name), &record)
+        .audit(&operation.ordered_by, "operation-end", detail);
+    cx.commit(history::prune_operations(&cx.shared.store, transaction)?)
+        .await?;
+    report_end(cx, &operation);
+    // A step that has just failed permanently, or was cancelled, is not retried in the background. The next operation retries it.
+    cx.troubles.retain(|it| {
+        let exhausted = it.kind == StepKind::Finish && it.given_up();
+        exhausted || (it.permanent && it.kind.properties().starts_control_plane)
+    });
+    cx.observer.proven.clear();
+    Ok(())
+}
+
+pub fn report_end(cx: &mut Context, operation: &OperationRecord) {
+    tracing::info!(
+        operation = %operation.id,
+        cluster = %operation.cluster,
+        kind = %operation.kind,
+        outcome = %operation.state.word(),
+        duration_ms = operation.finished_ms.saturating_sub(operation.started_ms),
+        reason = operation.problem.as_ref().map(Problem::reason),
+        "operation finished"
+    );
+    let mut nodes = Arc::default();
+    if let Ok(Some(view)) = cx.look() {
+        let round = round::next(&view.facts, &view.intent, view.now);
+        nodes = Arc::new(round.progress);
+    }
+    cx.shared.operation_events.state(&operation.info(), nodes);
+    for ended in [&operation.id, &cx.reporter.operation] {
+        cx.shared.operation_events.end(ended);
+    }
+    cx.reporter = ProgressReporter::default();
+}

@@ -1,0 +1,155 @@
+//! The mutable state of one cluster's loop. The functions of this layer, the operations and the controllers all work on
+//! it.
+
+use super::pacer::Pacer;
+use crate::engine::events::progress::ProgressReporter;
+use crate::engine::observe::observer::Observer;
+use crate::engine::observe::view::{StoredView, View};
+use crate::engine::shared::Shared;
+use crate::engine::shared::inbox::LoopEvent;
+use crate::engine::state::records::ClusterRecord;
+use crate::store::Transaction;
+use quorate_planner::model::{MAX_ATTEMPTS, NodeName, Running, StepKind, Time, Trouble};
+use quorate_proto::v1::Problem;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::{Semaphore, mpsc};
+
+/// Pauses before the second and the third try: most hiccups pass in seconds.
+const PAUSE_MS: [u64; MAX_ATTEMPTS as usize] = [2_000, 10_000, 10_000];
+/// Questions that members have at a time: their agents take a few dozen, and have more to do.
+pub const ASKED_AT_ONCE: u32 = 16;
+
+pub struct Context {
+    pub shared: Arc<Shared>,
+    pub cluster: String,
+    pub inbox: mpsc::Sender<LoopEvent>,
+    pub observer: Observer,
+    pub pacer: Pacer,
+    pub reporter: ProgressReporter,
+    /// The ID of the operation to which `troubles` belong.
+    pub operation: String,
+    pub troubles: Vec<Trouble>,
+    /// The steps whose prerequisites are being fetched.
+    pub fetching: Vec<Running>,
+    /// Limits how many prerequisites are fetched at once.
+    pub fetch_permits: Arc<Semaphore>,
+    /// The nodes that may lack a stored order, because they have reconnected or their queue was full.
+    pub undelivered: BTreeSet<String>,
+}
+
+impl Context {
+    pub fn new(shared: &Arc<Shared>, cluster: &str, inbox: mpsc::Sender<LoopEvent>) -> Self {
+        Context {
+            shared: Arc::clone(shared),
+            cluster: cluster.to_owned(),
+            inbox,
+            observer: Observer::new(cluster),
+            pacer: Pacer::default(),
+            reporter: ProgressReporter::default(),
+            operation: String::new(),
+            troubles: Vec::new(),
+            fetching: Vec::new(),
+            fetch_permits: Arc::new(Semaphore::new(ASKED_AT_ONCE as usize)),
+            undelivered: BTreeSet::new(),
+        }
+    }
+
+    /// Reads the cluster's records. Returns `None` if the cluster does not exist.
+    pub fn durable(&mut self) -> Result<Option<StoredView>, Problem> {
+        let Some(durable) = self.observer.read(&self.shared)? else {
+            return Ok(None);
+        };
+        // A new operation retries everything. One that a restart interrupted continues with its stored failures.
+        if let Some(operation) = &durable.operation
+            && operation.id != self.operation
+        {
+            self.operation.clone_from(&operation.id);
+            self.observer.proxies.clear();
+            self.troubles = resumed(&operation.troubles, durable.now);
+        }
+        if durable.cancelled_by().is_some() {
+            for trouble in &mut self.troubles {
+                trouble.permanent |= trouble.kind.properties().starts_control_plane;
+            }
+        }
+        Ok(Some(durable))
+    }
+
+    /// Reads the cluster's records and observes its nodes.
+    pub fn look(&mut self) -> Result<Option<View>, Problem> {
+        let Some(durable) = self.durable()? else {
+            return Ok(None);
+        };
+        let view = self
+            .observer
+            .observe(&self.shared, durable, &self.troubles, &self.fetching)?;
+        Ok(Some(view))
+    }
+
+    pub async fn commit(&self, transaction: Transaction) -> Result<(), Problem> {
+        self.shared.commit(transaction).await.map(drop)
+    }
+
+    /// Replaces the cluster's record, and writes `event` to the audit log.
+    pub async fn write(
+        &self,
+        view: &StoredView,
+        record: &ClusterRecord,
+        event: &str,
+    ) -> Result<(), Problem> {
+        let update = view.update(record);
+        self.commit(update.audit(view.ordered_by(), event, &record.name))
+            .await
+    }
+
+    /// Writes a line about `node` to the log, and sends it to the operation's watchers.
+    pub fn say(&self, view: &StoredView, node: &str, line: &str) {
+        tracing::info!(cluster = %self.cluster, %node, "{line}");
+        if let Some(operation) = &view.operation {
+            self.shared
+                .operation_events
+                .line(&operation.id, node, line.to_owned());
+        }
+    }
+
+    /// Counts a failed attempt of a step, and schedules the retry.
+    pub fn trouble(
+        &mut self,
+        kind: StepKind,
+        subject: &NodeName,
+        error: String,
+        now: Time,
+    ) -> &mut Trouble {
+        let attempts = match self
+            .troubles
+            .iter()
+            .position(|t| t.kind == kind && &t.subject == subject)
+        {
+            Some(at) => self.troubles.remove(at).attempts + 1,
+            None => 1,
+        };
+        let pause = PAUSE_MS[(attempts as usize - 1).min(PAUSE_MS.len() - 1)];
+        self.troubles.push(Trouble {
+            subject: subject.clone(),
+            kind,
+            attempts,
+            last_error: error,
+            retry_at: now.plus(pause),
+            permanent: false,
+        });
+        let last = self.troubles.len() - 1;
+        &mut self.troubles[last]
+    }
+}
+
+/// Troubles of before a restart, after which the time of day may be an earlier one: no pause is longer than it was.
+fn resumed(troubles: &[Trouble], now: Time) -> Vec<Trouble> {
+    let latest = now.plus(PAUSE_MS.into_iter().max().unwrap_or_default());
+    let known = troubles.iter().cloned();
+    let known = known.map(|it| Trouble {
+        retry_at: it.retry_at.min(latest),
+        ..it
+    });
+    known.collect()
+}

@@ -1,0 +1,138 @@
+//! Handles orders that fail or never return a result.
+
+use super::context::Context;
+use crate::engine::observe::view::{StoredView, View};
+use crate::engine::state::history::{self, Step, is_not_yet};
+use crate::engine::state::records::OrderRecord;
+use crate::store::{Key, Transaction};
+use quorate_planner::membership::join::JOINER_SILENT_MS;
+use quorate_planner::model::{LostWhen, NodeName, StepKind, Trouble};
+use quorate_proto::problem::ORDER_CANCELLED;
+use quorate_proto::v1::{OrderResult, Problem};
+
+/// An agent ends an order at its deadline itself; if nothing comes this long after that, the order counts as lost.
+const LOST_AFTER_DEADLINE_MS: u64 = 60_000;
+/// A node that is touched holds up the others: longer than an agent on a busy machine is silent, shorter than an order may take.
+const TOUCHED_SILENT_MS: u64 = 30_000;
+
+pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
+    let problem = result
+        .problem
+        .clone()
+        .unwrap_or_else(|| Problem::new("order-failed", "the order failed"));
+    if is_not_yet(pending.step, &problem) {
+        return;
+    }
+    cx.say(
+        view,
+        &pending.subject,
+        &format!("{}: {problem}", pending.step.properties().description),
+    );
+    for line in &result.log_tail {
+        cx.say(view, &pending.subject, &format!("  | {line}"));
+    }
+    // An order of an earlier operation ran with what this one may have corrected.
+    let operation = view.operation.as_ref();
+    let earlier = operation.is_some_and(|it| it.id != pending.order.operation);
+    let cancelled = problem.code == ORDER_CANCELLED;
+    let permanent = cancelled || (problem.is_permanent() && pending.step.properties().fails_fast);
+    if earlier && permanent {
+        return;
+    }
+    let subject = NodeName(pending.subject.clone());
+    let trouble = cx.trouble(pending.step, &subject, problem.to_string(), view.now);
+    trouble.permanent = permanent;
+    if pending.step == StepKind::Probe {
+        give_up_proof(cx, view.record.spec.probes);
+    }
+}
+
+/// After as many tries as the file grants; every member fails at it by itself.
+pub fn give_up_proof(cx: &mut Context, tries: u32) {
+    let proofs = cx
+        .troubles
+        .iter_mut()
+        .filter(|it| it.kind == StepKind::Probe);
+    for trouble in proofs {
+        trouble.permanent |= trouble.attempts >= tries;
+    }
+}
+
+/// The join as a whole counts once, whichever of its orders failed how often.
+pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str) -> Step {
+    let parts = [StepKind::StartMember, StepKind::PromoteMember];
+    let is_part = |it: &Trouble| &it.subject == node && parts.contains(&it.kind);
+    let last = cx.troubles.iter().rfind(|it| is_part(it));
+    let error = last.map_or(reason, |it| &it.last_error).to_owned();
+    let permanent = last.is_some_and(|it| it.permanent);
+    cx.troubles.retain(|it| !is_part(it));
+    let problem = Problem::new("join-abandoned", "the join was abandoned").because(&error);
+    cx.trouble(StepKind::AddMember, node, error, view.now)
+        .permanent = permanent;
+    let operation = view.operation.as_ref();
+    Step::failed(operation, StepKind::AddMember, &node.0, problem, view.now)
+}
+
+/// Orders that will bring no result: their node is gone while the membership change has to go on, or they are long overdue.
+pub async fn give_up_lost(cx: &mut Context, view: &mut View) -> Result<(), Problem> {
+    let started_ms = cx.shared.started_ms;
+    let lost: Vec<_> = view
+        .pending
+        .values()
+        .filter(|p| is_lost(view, p, started_ms))
+        .cloned()
+        .collect();
+    for pending in &lost {
+        let delete = Transaction::new().delete(Key::order(&cx.cluster, &pending.order.id));
+        let step = Step::lost(pending, view.now);
+        cx.commit(history::record(&cx.shared.store, delete, [step]))
+            .await?;
+        if view.record.spec.node(&pending.on).is_none() {
+            continue;
+        }
+        let error = format!("{} gave no result", pending.on);
+        cx.say(
+            view,
+            &pending.subject,
+            &format!("{}: {error}", pending.step.properties().description),
+        );
+        if pending.step != StepKind::PromoteMember {
+            cx.trouble(
+                pending.step,
+                &NodeName(pending.subject.clone()),
+                error,
+                view.now,
+            );
+        }
+    }
+    if !lost.is_empty()
+        && let Some(newer) = cx.look()?
+    {
+        *view = newer;
+    }
+    Ok(())
+}
+
+/// Results that came while there was no coordinator are told to the next one: no order is older to it than itself.
+fn is_lost(view: &View, pending: &OrderRecord, started_ms: u64) -> bool {
+    let timeout_ms = u64::from(pending.order.timeout_seconds) * 1_000;
+    let overdue = timeout_ms + LOST_AFTER_DEADLINE_MS;
+    let age = view.now.0.saturating_sub(pending.sent_ms.max(started_ms));
+    let node = view.facts.node(&NodeName(pending.on.clone()));
+    // The file that named it was corrected before anything was formed.
+    if view.record.spec.node(&pending.on).is_none() {
+        return true;
+    }
+    let silent = node.is_silent(JOINER_SILENT_MS, view.now);
+    match pending.step.properties().lost_when {
+        LostWhen::Silent => silent || age > overdue,
+        LostWhen::SilentPastTimeout => (silent && age > timeout_ms) || age > overdue,
+        LostWhen::OverdueWhileConnected => node.connected && age > overdue,
+        LostWhen::NodeGivenUp if node.connected => age > overdue,
+        LostWhen::NodeGivenUp => {
+            let recovery = view.record.active.recovery();
+            recovery.is_some_and(|it| it.gone.iter().any(|gone| gone.0 == pending.on))
+        }
+        LostWhen::SilentForLong => node.is_silent(TOUCHED_SILENT_MS, view.now) || age > overdue,
+    }
+}

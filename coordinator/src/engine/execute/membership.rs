@@ -1,0 +1,170 @@
+//! Acquires and releases the membership lock, and orders the steps of the one membership change that holds it.
+
+use super::context::Context;
+use super::orders::OrderBuilder;
+use super::{delivery, failures};
+use crate::engine::observe::view::View;
+use crate::engine::state::history;
+use crate::engine::state::records::{ClusterRecord, SlotRecord};
+use crate::store::{Key, Transaction};
+use quorate_planner::membership::reason;
+use quorate_planner::model::{
+    Change, ChangeKind, Facts, Intent, Membership, MembershipStep, NodeName, Time,
+};
+use quorate_proto::v1::Problem;
+use std::sync::Arc;
+
+/// Carries out the planner's decision about the membership change. Returns whether anything was written.
+pub async fn carry_out(
+    cx: &mut Context,
+    view: &View,
+    decision: &Membership,
+) -> Result<bool, Problem> {
+    let mut lock = MembershipLock { cx, view };
+    match decision {
+        Membership::Settled | Membership::Underway(..) | Membership::Wait(_) => return Ok(false),
+        Membership::Begin(change, step) => lock.acquire(change, step).await?,
+        Membership::Continue(step) => {
+            lock.order(view.facts.change.as_ref(), step, Transaction::new())
+                .await?
+        }
+        Membership::Complete(node) => lock.complete(node).await?,
+        Membership::Abandon(node) => lock.abandon(node).await?,
+        Membership::Release(node) => lock.release_only(node).await?,
+    }
+    Ok(true)
+}
+
+struct MembershipLock<'a> {
+    cx: &'a mut Context,
+    view: &'a View,
+}
+
+impl MembershipLock<'_> {
+    /// The slot and the first order are written together, on condition that nobody holds the slot.
+    async fn acquire(&mut self, change: &Change, step: &MembershipStep) -> Result<(), Problem> {
+        let cluster = &self.view.record.name;
+        let slot = SlotRecord {
+            change: change.clone(),
+        };
+        let transaction = Transaction::new()
+            .absent(Key::slot(cluster))
+            .put(Key::slot(cluster), &slot)
+            .audit(
+                self.view.ordered_by(),
+                "membership-begin",
+                format!("{cluster}: {:?} {}", change.kind, change.node),
+            );
+        self.order(Some(change), step, transaction).await
+    }
+
+    async fn order(
+        &mut self,
+        change: Option<&Change>,
+        step: &MembershipStep,
+        transaction: Transaction,
+    ) -> Result<(), Problem> {
+        if let Some(change) = change {
+            self.explain_removal(change, step);
+        }
+        let order = OrderBuilder::new(&self.cx.shared, self.view).membership(step);
+        delivery::write_and_send(self.cx, self.view, &[Arc::new(order)], transaction).await
+    }
+
+    fn explain_removal(&self, change: &Change, step: &MembershipStep) {
+        let view = self.view;
+        if let MembershipStep::Remove { member, voter, .. } = step {
+            let role = if voter.is_some() { "voter" } else { "learner" };
+            let reason = reason::undone(&view.facts, &view.intent, change, view.now);
+            let line = format!("removing etcd {role} {member:x}: {reason}");
+            self.cx.say(view, &change.node.0, &line);
+        }
+    }
+
+    fn reason(&self, of: fn(&Facts, &Intent, &Change, Time) -> String) -> String {
+        let view = self.view;
+        let change = view.facts.change.as_ref();
+        change.map_or_else(String::new, |it| {
+            of(&view.facts, &view.intent, it, view.now)
+        })
+    }
+
+    async fn complete(&mut self, node: &NodeName) -> Result<(), Problem> {
+        let mut transaction = self.release("membership-complete", node);
+        let kind = self.view.facts.change.as_ref().map(|it| it.kind);
+        let before = &self.view.record;
+        let mut record = ClusterRecord::clone(before);
+        record.founded |= kind == Some(ChangeKind::Found);
+        // From here on a founder with an empty disk joins like any other.
+        record.formed |= kind == Some(ChangeKind::Join);
+        if (record.founded, record.formed) != (before.founded, before.formed) {
+            transaction = transaction.put(Key::cluster(&record.name), &record);
+        }
+        self.cx.commit(transaction).await?;
+        let line = match kind {
+            Some(ChangeKind::Leave | ChangeKind::DropStray) => "is no member any more",
+            Some(
+                ChangeKind::Found | ChangeKind::Join | ChangeKind::DropGhost | ChangeKind::Recover,
+            )
+            | None => "is a member",
+        };
+        self.cx.say(self.view, &node.0, line);
+        Ok(())
+    }
+
+    /// The change was not made: its last order has ended, and etcd's members are as before.
+    async fn release_only(&mut self, node: &NodeName) -> Result<(), Problem> {
+        let transaction = self.release("membership-release", node);
+        self.cx.commit(transaction).await?;
+        let change = self.view.facts.change.as_ref();
+        let line = match change.is_some_and(|it| it.kind == ChangeKind::Join) {
+            true => "waits for its turn again",
+            false => "is still a member",
+        };
+        let reason = self.reason(reason::released);
+        let line = format!("{line}; the membership lock was released: {reason}");
+        self.cx.say(self.view, &node.0, &line);
+        Ok(())
+    }
+
+    async fn abandon(&mut self, node: &NodeName) -> Result<(), Problem> {
+        let mut record = ClusterRecord::clone(&self.view.record);
+        record.dirty.insert(node.0.clone());
+        let kind = self.view.facts.change.as_ref().map(|it| it.kind);
+        let reason = self.reason(reason::undone);
+        let failed = (kind == Some(ChangeKind::Join))
+            .then(|| failures::join_failed(self.cx, self.view, node, &reason));
+        let transaction = self
+            .release("membership-abandon", node)
+            .put(Key::cluster(&record.name), &record);
+        let transaction = history::record(&self.cx.shared.store, transaction, failed);
+        self.cx.commit(transaction).await?;
+        let line = match kind == Some(ChangeKind::Found) {
+            true => "the cluster is formed from the start",
+            false => "its join was given up; nothing of it is left in etcd",
+        };
+        let line = format!("{line}; the membership lock was released: {reason}");
+        self.cx.say(self.view, &node.0, &line);
+        Ok(())
+    }
+
+    fn release(&self, what: &str, node: &NodeName) -> Transaction {
+        let cluster = &self.view.record.name;
+        let transaction = self.view.if_unchanged().delete(Key::slot(cluster)).audit(
+            self.view.ordered_by(),
+            what,
+            format!("{cluster}: {node}"),
+        );
+        let change = self.view.facts.change.as_ref();
+        let held = change.map_or(0, |it| self.view.now.since(it.since));
+        match &self.view.operation {
+            Some(operation) => {
+                let mut operation = operation.clone();
+                operation.membership_held_ms += held;
+                operation.troubles = self.cx.troubles.clone();
+                transaction.put(Key::operation(&operation.id), &operation)
+            }
+            None => transaction,
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! Builds the order for each step. This is the only place that converts planner types to outgoing wire types.
+
+pub mod drill;
+pub mod initial_cluster;
+pub mod machine;
+pub mod ports;
+pub mod storage;
+
+use crate::engine::observe::endpoint::behind_target;
+use crate::engine::observe::view::View;
+use crate::engine::shared::Shared;
+use crate::engine::state::records::{ClusterRecord, OrderRecord};
+use crate::engine::state::{desired, load_balancer};
+
+use quorate_planner::model::{
+    Address, DRAIN_SECONDS, Facts, Intent, MANIFEST_WAIT_SECONDS, MembershipStep, NodeName,
+    SideStep, StepKind,
+};
+use quorate_planner::operations::renewal;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::*;
+
+/// Builds the orders of one round.
+pub struct OrderBuilder<'a> {
+    shared: &'a Shared,
+    view: &'a View,
+    record: &'a ClusterRecord,
+    intent: &'a Intent,
+    facts: &'a Facts,
+}
+
+/// Builds an order that belongs to no operation and is not stored. Send it with [`Shared::ask`].
+pub fn standalone(
+    shared: &Shared,
+    record: &ClusterRecord,
+    on: &str,
+    seconds: u32,
+    action: Action,
+) -> Order {
+    let mut cluster = record.spec.cluster.clone();
+    cluster.id = record.id.clone();
+    Order {
+        id: shared.new_id().to_string(),
+        operation: String::new(),
+        generation: record.revision,
+        epoch: shared.epoch,
+        timeout_seconds: seconds,
+        cluster: Some(cluster),
+        node: record.spec.node(on).map(|node| node.config.clone()),
+        action: Some(action),
+    }
+}
+
+impl<'a> OrderBuilder<'a> {
+    pub fn new(shared: &'a Shared, view: &'a View) -> Self {
+        OrderBuilder {
+            shared,
+            view,
+            record: &view.record,
+            intent: &view.intent,
+            facts: &view.facts,
+        }
+    }
+
+    /// Returns `None` if the step's node is no longer in the cluster file.
+    pub fn side(&self, step: &SideStep) -> Option<OrderRecord> {
+        Some(self.stored(step.kind(), step.nodes(), self.side_action(step)?))
+    }
+
+    pub fn membership(&self, step: &MembershipStep) -> OrderRecord {
+        self.stored(step.kind(), step.nodes(), self.membership_action(step))
+    }
+
+    /// Builds an order of the running operation.
+    pub fn order(&self, on: &str, seconds: u32, action: Action) -> Order {
+        let operation = self.view.operation.as_ref();
+        Order {
+            operation: operation.map(|it| it.id.clone()).unwrap_or_default(),
+            ..standalone(self.shared, self.record, on, seconds, action)
+        }
+    }
+
+    fn stored(
+        &self,
+        step: StepKind,
+        (on, subject): (&NodeName, &NodeName),
+        action: Action,
+    ) -> OrderRecord {
+        OrderRecord {
+            order: self.order(&on.0, step.properties().timeout_seconds, action),
+            step,
+            on: on.0.clone(),
+            subject: subject.0.clone(),
+            sent_ms: self.view.now.0,
+        }
+    }
+
+    fn target(&self) -> Address {
+        match self.record.active.rotation() {
+            Some(rotation) => rotation.target.clone(),
+            None => desired::address(self.record.spec.cluster.endpoint.as_ref()),
+        }
+    }
+
+    fn other(&self) -> Option<&Address> {
+        self.record.active.rotation()?.other.as_ref()
+    }
+
+    fn side_action(&self, step: &SideStep) -> Option<Action> {
+        let spec = &self.record.spec;
+        let name = |node: &NodeName| node.0.clone();
+        let digest = |node: &NodeName| desired::once(self.record, node);
+        let intent = self.intent;
+        Some(match step {
+            SideStep::Preflight { node } => {
+                self.preflight(spec.node(&node.0)?, &intent.node(node)?.wants.preflight.0)
+            }
+            SideStep::Install { node, images_only } => {
+                self.install(spec.node(&node.0)?, &intent.node(node)?.wants, *images_only)
+            }
+            SideStep::ConfigureBalancer { node, members } => {
+                Action::ConfigureLoadBalancer(load_balancer::action(self.record, &node.0, members))
+            }
+            SideStep::CreateAuthority { node } => Action::CreateAuthority(CreateAuthority {
+                digest: digest(node),
+            }),
+            SideStep::Prepare { node, .. } => Action::PrepareMember(PrepareMember {
+                digest: desired::prepared(self.record, node),
+            }),
+            SideStep::Finish { node } => Action::FinishMember(FinishMember {
+                digest: digest(node),
+            }),
+            SideStep::JoinWorker { node, .. } => Action::JoinWorker(JoinWorker {
+                digest: digest(node),
+            }),
+            SideStep::ApplyManifests { .. } => Action::ApplyManifests(ApplyManifests {
+                digest: intent.manifests.clone()?.0,
+                manifests: spec.manifests.clone(),
+                wait_seconds: MANIFEST_WAIT_SECONDS,
+                nodes: intent
+                    .nodes
+                    .iter()
+                    .filter(|it| it.member || it.worker)
+                    .count() as u32,
+            }),
+            SideStep::UploadConfig { .. } => Action::UploadConfig(UploadConfig {
+                previous_documents: self.record.uploaded_documents.clone()?,
+            }),
+            SideStep::ConfigureNode { node, .. } => Action::ConfigureNode(ConfigureNode {
+                digest: intent
+                    .node(node)?
+                    .wants
+                    .configure
+                    .clone()
+                    .unwrap_or_default()
+                    .0,
+                target: Some(spec.node(&node.0)?.config.clone()),
+            }),
+            SideStep::DeleteNode {
+                node, unwritten, ..
+            } => Action::DeleteNode(DeleteNode {
+                name: name(node),
+                unwritten_only: *unwritten,
+            }),
+            SideStep::Reset { node } => {
+                let leaves = intent.is_leaving(node);
+                let forgotten = intent.shutdown().is_some();
+                let reason = match (forgotten, leaves) {
+                    (true, _) => "the cluster is given up",
+                    (false, true) => "it leaves the cluster",
+                    (false, false) => "its join was given up",
+                };
+                let balances = spec.node(&node.0)?.config.load_balancer;
+                Action::Reset(Reset {
+                    reason: reason.into(),
+                    load_balancer: balances && (leaves || forgotten),
+                })
+            }
+            SideStep::TaintNode { node, .. } => Action::TaintNode(TaintNode {
+                name: name(node),
+                lease_unix_us: self.facts.node(node).life.lease.known()?.renewed_us,
+            }),
+            SideStep::UntaintNode { node, .. } => {
+                Action::UntaintNode(UntaintNode { name: name(node) })
+            }
+            SideStep::Drain { node, .. } => Action::DrainNode(DrainNode {
+                name: name(node),
+                within_seconds: DRAIN_SECONDS,
+            }),
+            SideStep::HandOver { leader, heir, .. } => Action::HandOver(HandOver {
+                leader: *leader,
+                heir: *heir,
+            }),
+            SideStep::StopServing { .. } => match self.record.active.recovery() {
+                None => Action::StopServing(StopServing {
+                    reason: "it leaves the cluster".into(),
+                    for_good: false,
+                }),
+                Some(recovery) => Action::StopServing(StopServing {
+                    reason: format!("the cluster is recovered from {}", recovery.node),
+                    for_good: true,
+                }),
+            },
+            SideStep::StopNode { .. } => Action::StopNode(StopNode {
+                reason: "the cluster is to stand still".into(),
+            }),
+            SideStep::StartNode { .. } => Action::StartNode(StartNode {}),
+            SideStep::Measure { .. } => drill::measure(self.record, self.record.active.drill()?)?,
+            SideStep::TakeDown { .. } => drill::take_down(self.record.active.drill()?),
+            SideStep::CheckStorage { node, .. } => {
+                Action::CheckStorage(storage::action(spec.storage.as_ref()?, &node.0))
+            }
+            SideStep::SetNames { .. } => Action::SetServingNames(SetServingNames {
+                names: intent.wanted_names().into_iter().collect(),
+                drop: intent.unwanted_names().into_iter().collect(),
+            }),
+            SideStep::Probe { node } => Action::ProbeEndpoint(ProbeEndpoint {
+                endpoint: Some(desired::endpoint(&self.target())),
+                servers: if spec.node(&node.0)?.config.member {
+                    behind_target(self.facts, intent)
+                } else {
+                    Vec::new()
+                },
+                names_pending: false,
+            }),
+            SideStep::SetObjects { .. } => Action::SetClusterEndpoint(SetClusterEndpoint {
+                endpoint: spec.cluster.endpoint.clone(),
+                names: intent.wanted_names().into_iter().collect(),
+                drop: intent.unwanted_names().into_iter().collect(),
+            }),
+            SideStep::SetCarriers { .. } => Action::SetNodeEndpoint(SetNodeEndpoint {
+                endpoint: spec.cluster.endpoint.clone(),
+                from: self.other().map(desired::endpoint),
+            }),
+            SideStep::RestartProxies { nodes, .. } => {
+                let strays = &self.facts.stray_proxies;
+                Action::RestartKubeProxy(RestartKubeProxy {
+                    endpoint: spec.cluster.endpoint.clone(),
+                    nodes: nodes.iter().map(name).collect(),
+                    strays: nodes.intersection(strays).map(name).collect(),
+                })
+            }
+            SideStep::ApproveServing { .. } => Action::ApproveServing(ApproveServing {
+                nodes: spec.nodes.iter().map(|node| node.config.clone()).collect(),
+            }),
+            SideStep::Renew { node } => Action::RenewCertificates(RenewCertificates {
+                not_before_unix: intent.renewal()?.since_unix,
+                without_quorum: renewal::lacks_quorum(self.facts, intent, node),
+            }),
+        })
+    }
+
+    fn membership_action(&self, step: &MembershipStep) -> Action {
+        match step {
+            MembershipStep::Found { node } => Action::Init(Init {
+                until_etcd: true,
+                digest: desired::once(self.record, node),
+            }),
+            MembershipStep::Add {
+                node,
+                peer_url,
+                expected_voters,
+                ..
+            } => Action::AddMember(AddMember {
+                name: node.0.clone(),
+                peer_url: peer_url.clone(),
+                expected_voters: expected_voters.clone(),
+            }),
+            MembershipStep::Start { node, member } => Action::StartMember(StartMember {
+                member_id: *member,
+                initial_cluster: initial_cluster::initial_cluster(
+                    node,
+                    *member,
+                    self.facts.members(),
+                ),
+            }),
+            MembershipStep::Promote {
+                member, peer_url, ..
+            } => Action::PromoteMember(PromoteMember {
+                member_id: *member,
+                peer_url: peer_url.clone(),
+            }),
+            MembershipStep::Recover { .. } => {
+                let recovery = self.record.active.recovery();
+                Action::RecoverMember(RecoverMember {
+                    recovery: recovery.map(|it| it.id.clone()).unwrap_or_default(),
+                    snapshot: recovery
+                        .and_then(|it| it.snapshot.clone())
+                        .unwrap_or_default(),
+                })
+            }
+            MembershipStep::Remove {
+                member,
+                peer_url,
+                unstarted,
+                voter,
+                ..
+            } => Action::RemoveMember(RemoveMember {
+                member_id: *member,
+                peer_url: peer_url.clone(),
+                learner_only: voter.is_none(),
+                expected_voters: voter
+                    .as_ref()
+                    .map(|it| it.expected_voters.clone())
+                    .unwrap_or_default(),
+                dead: voter.as_ref().is_some_and(|it| it.dead),
+                unstarted_only: *unstarted,
+            }),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Builds the preflight and install orders.
+
+use super::OrderBuilder;
+use super::ports::{self, Peer};
+use crate::clock;
+use crate::engine::agents::AgentState;
+use crate::engine::state::desired::{self, PROGRAMS};
+use crate::engine::state::{images, load_balancer};
+use crate::spec::SpecNode;
+use quorate_planner::health;
+use quorate_planner::model::{NodeName, Wants};
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
+use std::collections::BTreeSet;
+
+impl OrderBuilder<'_> {
+    pub fn preflight(&self, node: &SpecNode, digest: &str) -> Action {
+        let spec = &self.record.spec;
+        let founder = self
+            .record
+            .founder
+            .clone()
+            .or_else(|| spec.members().next().map(|n| n.config.name.clone()));
+        let artifacts = self.artifacts(node);
+        Action::Preflight(Preflight {
+            digest: digest.to_owned(),
+            reach: ports::ports(spec, &node.config, |name| self.peer(name))
+                .into_iter()
+                // Whoever goes need not be reached, and may be dead.
+                .filter(|peer| !self.intent.is_leaving(&NodeName(peer.node.clone())))
+                .collect(),
+            wanted_packages: self.packages(node, &artifacts),
+            // The time of day, which the engine's own clock may have lost: it does not follow when that is set.
+            coordinator_unix_ms: clock::unix_ms(),
+            clock_ahead_ms: self.agent(node).map_or(0, |it| it.clock_offset_ms.max(0)),
+            first_member: !self.record.formed && founder.as_deref() == Some(&node.config.name),
+            images: images::missing(spec, &node.config, &artifacts),
+            registries: images::has_registries(spec),
+            artifacts,
+            apt: spec.apt.is_some(),
+            own_ports: self.own_ports(&node.config),
+            told: Vec::new(),
+        })
+    }
+
+    fn agent(&self, node: &SpecNode) -> Option<&AgentState> {
+        self.view.agents.get(&node.config.name)
+    }
+
+    fn artifacts(&self, node: &SpecNode) -> Vec<ArtifactRef> {
+        let architecture = self.agent(node).map_or("", AgentState::architecture);
+        let needs = desired::needs(&self.record.spec, node, architecture);
+        self.shared.artifacts.choose(&needs)
+    }
+
+    fn peer(&self, name: &str) -> Peer {
+        let name = NodeName(name.to_owned());
+        let facts = self.facts;
+        let joined = |node| health::joined(facts, node);
+        match facts.node(&name).connected {
+            true if self.intent.node(&name).is_some_and(joined) => Peer::Joined,
+            true => Peer::There,
+            false => Peer::Away,
+        }
+    }
+
+    /// On which its load balancer is to listen.
+    fn own_ports(&self, node: &NodeConfig) -> Vec<OwnPort> {
+        if !node.load_balancer {
+            return Vec::new();
+        }
+        let listens = load_balancer::action(self.record, &node.name, &BTreeSet::new());
+        let statistics = OwnPort {
+            port: listens.stats_port,
+            purpose: "statistics".into(),
+        };
+        let frontends = listens.frontends.into_iter();
+        let frontends = frontends.map(|frontend| OwnPort {
+            port: frontend.port,
+            purpose: frontend.name,
+        });
+        frontends.chain([statistics]).collect()
+    }
+
+    /// Kubernetes' own too, where they come as packages and not as bare programs.
+    fn packages(&self, node: &SpecNode, artifacts: &[ArtifactRef]) -> Vec<String> {
+        let spec = &self.record.spec;
+        let mut packages = desired::packages(spec, node);
+        let packaged = |name: &str| artifacts.iter().any(|artifact| artifact.package == name);
+        let kubernetes = spec.is_kubeadm() && (node.config.member || node.config.worker);
+        if kubernetes && (spec.apt.is_some() || packaged(PROGRAMS[0])) {
+            packages.extend(PROGRAMS);
+        }
+        packages.into_iter().map(str::to_owned).collect()
+    }
+
+    pub fn install(&self, node: &SpecNode, wants: &Wants, images_only: bool) -> Action {
+        let spec = &self.record.spec;
+        let container = node.config.member || node.config.worker;
+        let artifacts = self.artifacts(node);
+        let mut containerd = spec.containerd.clone().filter(|_| container);
+        if let Some(containerd) = containerd.as_mut().filter(|it| it.sandbox_image.is_empty()) {
+            containerd.sandbox_image = images::pause_image(spec, &artifacts).unwrap_or_default();
+        }
+        Action::Install(Install {
+            digest: wants.install.0.clone(),
+            packages: self.packages(node, &artifacts),
+            artifacts,
+            apt: spec.apt.clone(),
+            hold: spec.hold,
+            containerd,
+            images_digest: wants.images.0.clone(),
+            images_only,
+        })
+    }
+}

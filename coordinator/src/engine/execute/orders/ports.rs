@@ -1,0 +1,179 @@
+//! Lists the ports that one node must be able to reach on another, for preflight checks.
+
+use crate::spec::Spec;
+use crate::spec::resolve::{API_PORT, ETCD_CLIENT_PORT, ETCD_PEER_PORT};
+use quorate_proto::v1::{NodeConfig, PeerPort};
+use std::collections::BTreeMap;
+
+pub const KUBELET_PORT: u32 = 10250;
+/// Where load balancers ask a member of etcd for its health.
+const ETCD_HEALTH_PORT: u16 = 2381;
+/// In place of a node's name.
+const ENDPOINT: &str = "endpoint";
+
+/// What is known of the machine at the other end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peer {
+    Away,
+    There,
+    /// Its roles run: their ports accept.
+    Joined,
+}
+
+/// What a port is for, and whether something listens there as soon as the node has joined.
+type Purpose<'a> = (&'a str, bool);
+
+pub fn ports(spec: &Spec, from: &NodeConfig, peer: impl Fn(&str) -> Peer) -> Vec<PeerPort> {
+    // Workers call no other workers, of which there may be thousands.
+    let others: Vec<_> = match from.member || from.load_balancer {
+        true => spec.nodes.iter().collect(),
+        false => spec.nodes.central().collect(),
+    };
+    let mut found: Vec<PeerPort> = others
+        .into_iter()
+        .flat_map(|to| ports_of(spec, from, &to.config, peer(&to.config.name)))
+        .collect();
+    found.extend(endpoint(spec, from, &found));
+    found
+}
+
+/// Those of one other machine.
+pub fn ports_of(spec: &Spec, from: &NodeConfig, to: &NodeConfig, peer: Peer) -> Vec<PeerPort> {
+    if to.name == from.name {
+        return Vec::new();
+    }
+    between(spec, from, to)
+        .into_iter()
+        .map(|(port, (purpose, listens))| PeerPort {
+            node: to.name.clone(),
+            address: to.address.clone(),
+            port,
+            purpose: purpose.to_owned(),
+            required: listens && peer == Peer::Joined,
+            may_be_away: peer == Peer::Away,
+        })
+        .collect()
+}
+
+fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u32, Purpose<'a>> {
+    let kubernetes = spec.is_kubeadm();
+    let mut ports = BTreeMap::new();
+    let mut add = |port: u32, purpose: &'a str, listens: bool| {
+        ports.entry(port).or_insert((purpose, listens));
+    };
+    if from.member && to.member {
+        add(ETCD_PEER_PORT.into(), "etcd peer", true);
+        add(ETCD_CLIENT_PORT.into(), "etcd client", true);
+    }
+    if kubernetes && to.member {
+        // The service "kubernetes" leads the pods of every node to every API server.
+        add(API_PORT.into(), "API", true);
+    } else if to.member && from.load_balancer {
+        add(ETCD_CLIENT_PORT.into(), "etcd client", true);
+        add(ETCD_HEALTH_PORT.into(), "etcd health", true);
+    }
+    if kubernetes && from.member && (to.member || to.worker) {
+        add(KUBELET_PORT, "kubelet", true);
+    }
+    if to.load_balancer && (from.member || from.worker) {
+        // One that has retired from the API is a load balancer still.
+        let endpoint = spec.cluster.endpoint.iter();
+        endpoint.for_each(|endpoint| add(endpoint.port, "load balancer", false));
+    }
+    if from.load_balancer {
+        for frontend in spec.frontends.iter().filter(|it| it.leads_to(to)) {
+            add(frontend.backend_port.into(), &frontend.name, false);
+        }
+    }
+    ports
+}
+
+/// The address that all will call, unless it is a machine's that is called anyway. It may come up with the cluster only.
+fn endpoint(spec: &Spec, from: &NodeConfig, found: &[PeerPort]) -> Option<PeerPort> {
+    let endpoint = spec.cluster.endpoint.as_ref()?;
+    let (host, port) = (&endpoint.host, endpoint.port);
+    let called = |it: &PeerPort| it.address == *host && it.port == port;
+    let known = host.is_empty() || *host == from.address || found.iter().any(called);
+    (!known).then(|| PeerPort {
+        node: ENDPOINT.to_owned(),
+        address: host.clone(),
+        port,
+        purpose: "the cluster's endpoint".to_owned(),
+        required: false,
+        may_be_away: true,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::resolve::resolve;
+
+    const KUBERNETES: &str = "
+name: c
+distribution: kubeadm
+version: v1.33.13
+endpoint: api.example:6443
+loadBalancer: {mode: managed, frontends: [{name: web, port: 80, backendPort: 30080, to: workers}]}
+nodes:
+  - {name: lb, address: 10.0.0.9, roles: [load-balancer]}
+  - {name: cp1, address: 10.0.0.1, roles: [control-plane]}
+  - {name: cp2, address: 10.0.0.2, roles: [control-plane]}
+  - {name: w, address: 10.0.0.3, roles: [worker]}
+";
+    const ETCD: &str = "
+name: c
+distribution: etcd
+loadBalancer: {mode: managed}
+nodes:
+  - {name: lb, address: 10.0.0.9, roles: [load-balancer]}
+  - {name: n1, address: 10.0.0.1, roles: [etcd]}
+  - {name: n2, address: 10.0.0.2, roles: [etcd]}
+";
+
+    fn reach(file: &str, from: &str, peer: Peer) -> Vec<PeerPort> {
+        let spec = resolve(file, &BTreeMap::new(), &|_| None).expect("a right file");
+        let from = spec.node(from).expect("a node").config.clone();
+        ports(&spec, &from, |_| peer)
+    }
+
+    #[test]
+    fn each_role_reaches_what_it_calls() {
+        for (file, from, expected) in [
+            (
+                KUBERNETES,
+                "cp1",
+                "lb:6443 cp2:2379 cp2:2380 cp2:6443 cp2:10250 w:10250 endpoint:6443",
+            ),
+            (KUBERNETES, "w", "lb:6443 cp1:6443 cp2:6443 endpoint:6443"),
+            (KUBERNETES, "lb", "cp1:6443 cp2:6443 w:30080 endpoint:6443"),
+            // Here the endpoint is the load balancer's own address.
+            (ETCD, "n1", "lb:2379 n2:2379 n2:2380"),
+            (ETCD, "lb", "n1:2379 n1:2381 n2:2379 n2:2381"),
+        ] {
+            let found = reach(file, from, Peer::There);
+            let found: Vec<String> = found
+                .iter()
+                .map(|it| format!("{}:{}", it.node, it.port))
+                .collect();
+            assert_eq!(found.join(" "), expected, "{from}");
+        }
+    }
+
+    #[test]
+    fn only_what_surely_listens_has_to_accept() {
+        for (peer, required, away) in [
+            (Peer::Away, "", "lb cp2 cp2 cp2 cp2 w endpoint"),
+            (Peer::There, "", "endpoint"),
+            (Peer::Joined, "cp2 cp2 cp2 cp2 w", "endpoint"),
+        ] {
+            let found = reach(KUBERNETES, "cp1", peer);
+            let names = |that: fn(&&PeerPort) -> bool| {
+                let names: Vec<&str> = found.iter().filter(that).map(|it| &*it.node).collect();
+                names.join(" ")
+            };
+            assert_eq!(names(|it| it.required), required, "{peer:?}");
+            assert_eq!(names(|it| it.may_be_away), away, "{peer:?}");
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Records when a dead node is taken out of service and when it returns.
+
+use crate::engine::observe::view::View;
+use crate::engine::state::records::{COORDINATOR, ClusterRecord};
+use crate::store::Transaction;
+use quorate_planner::model::{NodeName, OutOfService};
+
+/// Written together with the order: whatever becomes of that, the taint is not forgotten on a node that comes back.
+pub fn taken_out(view: &View, node: &NodeName) -> Transaction {
+    let mut record = ClusterRecord::clone(&view.record);
+    let lease = view.facts.node(node).life.lease.known().copied();
+    let lease_us = lease.unwrap_or_default().renewed_us;
+    let since = view.now;
+    let out = record.out_of_service.entry(node.0.clone());
+    out.or_insert(OutOfService { since, lease_us }).lease_us = lease_us;
+    view.update(&record).audit(
+        COORDINATOR,
+        "node-out-of-service",
+        format!("{}: {node} is dead", record.name),
+    )
+}
+
+/// The taint is off.
+pub fn put_back(record: &mut ClusterRecord, node: &str, transaction: Transaction) -> Transaction {
+    record.out_of_service.remove(node);
+    let detail = format!("{}: {node} is back", record.name);
+    transaction.audit(COORDINATOR, "node-in-service", detail)
+}

@@ -1,0 +1,249 @@
+//! Finds the problems of a new node that the node cannot see itself: another machine with the same identity, and ports
+//! that members cannot reach. The node's preflight check reports them with its own findings.
+
+use crate::engine::agents::AgentState;
+use quorate_planner::model::NodeName;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Finding, HostFacts, Order, Problem, Severity};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::OnceLock;
+
+/// What a machine has before its first boot has given it an identity.
+const NO_MACHINE_ID: [&str; 2] = ["", "uninitialized"];
+
+/// Those that are about this newcomer, as its own. Agents call them `Reach-NODE-PORT`.
+pub fn seen_from(member: &str, node: &str, findings: &[Finding]) -> Vec<Finding> {
+    let own = |finding: &Finding| {
+        let about = finding.name.strip_prefix("Reach-")?.rsplit_once('-');
+        let (_, port) = about.filter(|(of, _)| *of == node)?;
+        let mut problem = finding.problem.clone().unwrap_or_default();
+        problem.what = format!("from {member}, {}", problem.what);
+        problem.next = format!("let {member} in on TCP port {port} of this node");
+        Some(fatal(&format!("ReachedFrom-{member}-{port}"), problem))
+    };
+    findings.iter().filter_map(own).collect()
+}
+
+/// Finds machines of the file that have another one's identity.
+pub struct DuplicateMachines<'a> {
+    agents: &'a BTreeMap<String, AgentState>,
+    /// Who has each. Made when first asked for: most rounds examine nobody.
+    bearers: OnceLock<HashMap<Identity<'a>, Vec<&'a str>>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Identity<'a> {
+    MachineId(&'a str),
+    Hostname(&'a str),
+    ProductUuid(&'a str),
+    Mac(&'a str),
+}
+
+impl<'a> DuplicateMachines<'a> {
+    pub fn among(agents: &'a BTreeMap<String, AgentState>) -> Self {
+        DuplicateMachines {
+            agents,
+            bearers: OnceLock::new(),
+        }
+    }
+
+    /// Puts into an order what the node that it examines cannot see.
+    pub fn tell(&self, order: &mut Order, node: &NodeName, seen: Vec<Finding>) {
+        if let Some(Action::Preflight(preflight)) = &mut order.action {
+            preflight.told = self.of(&node.0);
+            preflight.told.extend(seen);
+        }
+    }
+
+    fn of(&self, node: &str) -> Vec<Finding> {
+        let bearers = self.bearers.get_or_init(|| {
+            let mut bearers: HashMap<_, Vec<&str>> = HashMap::new();
+            for (name, agent) in self.agents {
+                for identity in Identity::all(agent) {
+                    bearers.entry(identity).or_default().push(name);
+                }
+            }
+            bearers
+        });
+        let own = self.agents.get(node).into_iter().flat_map(Identity::all);
+        let shared = own.filter_map(|identity| {
+            let other = bearers.get(&identity)?.iter().find(|it| **it != node)?;
+            Some(identity.twice(node, other))
+        });
+        shared.collect()
+    }
+}
+
+impl<'a> Identity<'a> {
+    fn all(agent: &'a AgentState) -> impl Iterator<Item = Self> {
+        let id = host(agent).map(|it| it.machine_id.as_str());
+        let id = id.filter(|it| !NO_MACHINE_ID.contains(it));
+        let name = host(agent).map(|it| it.hostname.as_str());
+        let name = name.filter(|it| !it.is_empty());
+        let uuid = host(agent).map(|it| it.product_uuid.as_str());
+        let uuid = uuid.filter(|it| !it.is_empty());
+        let macs = host(agent).into_iter().flat_map(|it| &it.mac_addresses);
+        [
+            id.map(Self::MachineId),
+            name.map(Self::Hostname),
+            uuid.map(Self::ProductUuid),
+        ]
+        .into_iter()
+        .flatten()
+        .chain(macs.map(|it| Self::Mac(it)))
+    }
+
+    fn twice(&self, node: &str, other: &str) -> Finding {
+        match self {
+            Identity::MachineId(id) => {
+                let what = format!("{node} and {other} have the same machine id, {id}");
+                let problem = Problem::new("machine-id-twice", what)
+                    .at("/etc/machine-id")
+                    .because("they were copied from one disk; DHCP may give both the same address, and pod networks take them for one")
+                    .next(format!("on {node}: rm /etc/machine-id; systemd-machine-id-setup; reboot"));
+                fatal("UniqueMachineId", problem)
+            }
+            Identity::Hostname(name) => {
+                let what = format!("{node} and {other} both call themselves {name}");
+                let problem = Problem::new("hostname-twice", what)
+                    .at("/etc/hostname")
+                    .because("they were copied from one disk; Kubernetes wants a name of its own for each machine")
+                    .next(format!("on {node}: hostnamectl hostname {node}"));
+                fatal("UniqueHostname", problem)
+            }
+            Identity::ProductUuid(uuid) => {
+                let what = format!("{node} and {other} have the same product UUID, {uuid}");
+                let problem = Problem::new("product-uuid-twice", what)
+                    .at("/sys/class/dmi/id/product_uuid")
+                    .because(
+                        "they were cloned; storage drivers and some pod networks take them for one",
+                    )
+                    .next(format!("give {node} a UUID of its own in the hypervisor"));
+                warning("UniqueProductUuid", problem)
+            }
+            Identity::Mac(mac) => {
+                let what = format!("{node} and {other} have the same MAC address, {mac}");
+                let problem = Problem::new("mac-twice", what)
+                    .at("/sys/class/net")
+                    .because("they were cloned; on one network they get each other's packets")
+                    .next(format!(
+                        "give {node} one of its own, unless each card has a network to itself"
+                    ));
+                warning("UniqueMac", problem)
+            }
+        }
+    }
+}
+
+fn host(agent: &AgentState) -> Option<&HostFacts> {
+    agent.report.as_ref()?.host.as_ref()
+}
+
+fn warning(name: &str, problem: Problem) -> Finding {
+    Finding {
+        severity: Severity::Warning as i32,
+        ..fatal(name, problem)
+    }
+}
+
+fn fatal(name: &str, problem: Problem) -> Finding {
+    Finding {
+        name: name.to_owned(),
+        severity: Severity::Fatal as i32,
+        problem: Some(problem),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::NodeReport;
+    use std::sync::Arc;
+
+    fn agent(machine_id: &str, hostname: &str) -> AgentState {
+        let host = HostFacts {
+            machine_id: machine_id.to_owned(),
+            hostname: hostname.to_owned(),
+            ..HostFacts::default()
+        };
+        AgentState {
+            report: Some(Arc::new(NodeReport {
+                host: Some(host),
+                ..NodeReport::default()
+            })),
+            ..AgentState::default()
+        }
+    }
+
+    #[test]
+    fn copies_of_a_machine_are_told_apart() {
+        for (own, other, expected) in [
+            (("1", "n1"), ("2", "n2"), &[][..]),
+            (("1", "n1"), ("1", "n2"), &["UniqueMachineId"]),
+            (("1", "debian"), ("2", "debian"), &["UniqueHostname"]),
+            (
+                ("1", "debian"),
+                ("1", "debian"),
+                &["UniqueMachineId", "UniqueHostname"],
+            ),
+            (("", ""), ("", ""), &[]),
+            (("uninitialized", "n1"), ("uninitialized", "n2"), &[]),
+        ] {
+            let mut agents = BTreeMap::from([
+                ("n1".to_owned(), agent(own.0, own.1)),
+                ("n2".to_owned(), agent(other.0, other.1)),
+                ("n3".to_owned(), AgentState::default()),
+            ]);
+            let found = DuplicateMachines::among(&agents).of("n1");
+            let names: Vec<&str> = found.iter().map(|finding| &*finding.name).collect();
+            assert_eq!(names, expected, "{own:?} {other:?}");
+            assert_eq!(DuplicateMachines::among(&agents).of("n3"), []);
+            agents.remove("n2");
+            assert_eq!(DuplicateMachines::among(&agents).of("n1"), []);
+        }
+    }
+
+    #[test]
+    fn cloned_hardware_is_warned_of() {
+        let clone = |name: &str| {
+            let host = HostFacts {
+                product_uuid: "u".into(),
+                mac_addresses: vec![name.into(), "shared".into()],
+                ..HostFacts::default()
+            };
+            let report = Some(Arc::new(NodeReport {
+                host: Some(host),
+                ..NodeReport::default()
+            }));
+            (
+                name.to_owned(),
+                AgentState {
+                    report,
+                    ..AgentState::default()
+                },
+            )
+        };
+        let found = DuplicateMachines::among(&["n1", "n2"].map(clone).into()).of("n1");
+        let names: Vec<&str> = found.iter().map(|it| &*it.name).collect();
+        assert_eq!(names, ["UniqueProductUuid", "UniqueMac"]);
+        assert!(found.iter().all(|it| it.severity() == Severity::Warning));
+    }
+
+    #[test]
+    fn what_a_member_finds_is_told_as_the_newcomers() {
+        let finding = |node: &str| Finding {
+            name: format!("Reach-{node}-2380"),
+            severity: Severity::Fatal as i32,
+            problem: Some(Problem::new(
+                "peer-unreachable",
+                "10.0.0.4:2380 is not reachable",
+            )),
+        };
+        let seen = seen_from("n1", "n-4", &["n", "n-4", "n-4-1"].map(finding));
+        assert_eq!(seen.len(), 1);
+        assert_eq!(seen[0].name, "ReachedFrom-n1-2380");
+        let problem = seen[0].problem.clone().unwrap_or_default();
+        assert_eq!(problem.code, "peer-unreachable", "it may pass");
+        assert_eq!(problem.what, "from n1, 10.0.0.4:2380 is not reachable");
+    }
+}

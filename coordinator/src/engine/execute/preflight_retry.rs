@@ -1,0 +1,95 @@
+//! Decides whether a failed preflight check is retried. A retry changes nothing on the node, and an operation should
+//! not fail because a machine is still booting.
+
+use crate::engine::state::records::FindingsRecord;
+use quorate_planner::model::{Intent, MAX_ATTEMPTS, NodeIntent, StepKind, Trouble};
+use quorate_proto::v1::{Finding, Severity};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Machines that boot, services that start again, cables that come back; registries, and what finds them.
+const PASSING: [&str; 3] = ["peer-unreachable", "peer-refused", "images-missing"];
+
+/// What is fatal and may pass, if nothing else is fatal and this was not the last try.
+pub fn may_pass(findings: &[Finding], subject: &str, troubles: &[Trouble]) -> Option<String> {
+    let fatal = findings
+        .iter()
+        .filter(|finding| finding.severity() == Severity::Fatal)
+        .map(|finding| finding.problem.clone().unwrap_or_default());
+    let fatal: Vec<_> = fatal.collect();
+    let passing = fatal.iter().all(|it| PASSING.contains(&it.code.as_str()));
+    let tried = troubles
+        .iter()
+        .find(|it| it.kind == StepKind::Preflight && it.subject.0 == subject)
+        .map_or(0, |it| it.attempts);
+    if fatal.is_empty() || !passing || tried + 1 >= MAX_ATTEMPTS {
+        return None;
+    }
+    let whats: Vec<_> = fatal.into_iter().map(|it| it.what).collect();
+    Some(whats.join("; "))
+}
+
+/// Whether a node that is to stay was found unfit for good: then a person has to do something, and is not kept waiting for what may pass
+/// elsewhere.
+pub fn is_refused(intent: &Intent, findings: &BTreeMap<String, Arc<FindingsRecord>>) -> bool {
+    let unfit = |node: &NodeIntent| {
+        let record = findings.get(&node.name.0);
+        record.is_some_and(|it| it.digest == node.wants.preflight.0 && !it.fatal().is_empty())
+    };
+    let mut nodes = intent.nodes.iter();
+    nodes.any(|node| !intent.is_leaving(&node.name) && unfit(node))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_planner::model::{NodeName, Time};
+    use quorate_proto::v1::Problem;
+
+    fn fatal(code: &str) -> Finding {
+        Finding {
+            name: "F".to_owned(),
+            severity: Severity::Fatal as i32,
+            problem: Some(Problem::new(code, code)),
+        }
+    }
+
+    fn tried(kind: StepKind, subject: &str, attempts: u32) -> Trouble {
+        Trouble {
+            subject: NodeName(subject.to_owned()),
+            kind,
+            attempts,
+            last_error: String::new(),
+            retry_at: Time(0),
+            permanent: false,
+        }
+    }
+
+    #[test]
+    fn what_may_pass() {
+        let (away, wrong) = (fatal("peer-unreachable"), fatal("port-in-use"));
+        let refused = fatal("peer-refused");
+        let before = |n| vec![tried(StepKind::Preflight, "n1", n)];
+        for (findings, troubles, passes) in [
+            (vec![], vec![], false),
+            (vec![away.clone()], vec![], true),
+            (vec![away.clone(), refused], before(1), true),
+            (vec![away.clone()], before(2), false),
+            (
+                vec![away.clone()],
+                vec![tried(StepKind::Install, "n1", 2)],
+                true,
+            ),
+            (
+                vec![away.clone()],
+                vec![tried(StepKind::Preflight, "n2", 2)],
+                true,
+            ),
+            (vec![wrong.clone()], vec![], false),
+            (vec![away, wrong], vec![], false),
+        ] {
+            let found = may_pass(&findings, "n1", &troubles);
+            assert_eq!(found.is_some(), passes, "{findings:?} {troubles:?}");
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Runs an order that is not stored, and waits for its result. Such orders read something or carry a secret.
+
+use super::orders;
+use crate::engine::shared::Shared;
+use crate::engine::state::records::ClusterRecord;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{OrderResult, OrderStatus, Problem};
+
+/// Runs `action` on `node` and waits for the result, whatever its status.
+pub async fn run(
+    shared: &Shared,
+    record: &ClusterRecord,
+    node: &str,
+    seconds: u32,
+    action: Action,
+) -> Result<OrderResult, Problem> {
+    let order = orders::standalone(shared, record, node, seconds, action);
+    Ok(shared.ask(node, order).await?.result.unwrap_or_default())
+}
+
+/// Turns any status but success into the result's problem.
+pub fn succeeded(result: OrderResult) -> Result<OrderResult, Problem> {
+    match result.status() == OrderStatus::Succeeded {
+        true => Ok(result),
+        false => Err(result.problem.unwrap_or_default()),
+    }
+}

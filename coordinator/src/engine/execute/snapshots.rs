@@ -1,0 +1,297 @@
+//! Takes, lists and exports etcd snapshots. Each snapshot is taken on two members, and another member steps in if one
+//! fails. The members report their snapshots, so the coordinator stores nothing about them.
+
+#[cfg(test)]
+mod tests;
+
+use super::{orders, query};
+use crate::engine::shared::Shared;
+use crate::engine::state::records::ClusterRecord;
+use crate::store::Transaction;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::*;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// Members that hold a snapshot of each time: one may be lost with its machine.
+const COPIES: usize = 2;
+/// The largest database, 8 GiB, at 20 MiB/s.
+const TAKE_SECONDS: u32 = 420;
+/// The same over 20 Mbit/s.
+const SEND_SECONDS: u32 = 3_600;
+
+/// One member, as its last report shows it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MemberView {
+    pub node: String,
+    /// A voter that answers now, with a quorum behind it.
+    pub able: bool,
+    pub leader: bool,
+    pub newest_ms: Option<u64>,
+}
+
+/// Members change meanwhile, and their machines have other work.
+pub fn at_work(shared: &Shared, record: &ClusterRecord) -> bool {
+    let slot = shared.slot(&record.name).ok().flatten();
+    record.operation.is_some() || slot.is_some() || record.active.shutdown().is_some()
+}
+
+pub fn members(shared: &Shared, record: &ClusterRecord) -> Vec<MemberView> {
+    let agents = shared.agents_of(record);
+    let view = |node: &str| {
+        let agent = agents.get(node)?;
+        let report = agent.report.as_deref()?;
+        let etcd = report.etcd.as_ref().filter(|etcd| etcd.running);
+        Some(MemberView {
+            node: node.to_owned(),
+            able: agent.connected && etcd.is_some_and(|etcd| !etcd.learner && etcd.linearizable),
+            leader: etcd.is_some_and(|etcd| etcd.leader != 0 && etcd.leader == etcd.member_id),
+            newest_ms: report
+                .snapshots
+                .iter()
+                .filter_map(|it| u64::try_from(it.taken_unix_ms).ok())
+                .max(),
+        })
+    };
+    record
+        .spec
+        .members()
+        .filter_map(|member| view(&member.config.name))
+        .collect()
+}
+
+/// Who is to take one now, so that enough members hold one that is not too old.
+pub fn due(members: &[MemberView], every_ms: u64, now_ms: u64) -> Vec<String> {
+    let recent = |member: &MemberView| {
+        // A clock that was set back does not make a snapshot last for ever.
+        member
+            .newest_ms
+            .is_some_and(|at| now_ms.abs_diff(at) < every_ms)
+    };
+    let held = members.iter().filter(|member| recent(member)).count();
+    let free = members.iter().filter(|it| it.able && !recent(it));
+    choose(free.collect(), COPIES.saturating_sub(held))
+}
+
+/// Followers before the leader, and who has waited longest first.
+fn choose(mut members: Vec<&MemberView>, count: usize) -> Vec<String> {
+    members.sort_by_key(|member| (member.leader, member.newest_ms, member.node.clone()));
+    let chosen = members.into_iter().take(count);
+    chosen.map(|member| member.node.clone()).collect()
+}
+
+pub async fn take(
+    shared: &Arc<Shared>,
+    record: &ClusterRecord,
+    snapshot: &str,
+    nodes: Vec<String>,
+) -> Vec<(String, Result<SnapshotInfo, Problem>)> {
+    let mut asking = JoinSet::new();
+
+    for node in nodes {
+        let action = Action::TakeSnapshot(TakeSnapshot {
+            snapshot: snapshot.to_owned(),
+            keep: record.spec.snapshots.keep,
+        });
+        let order = orders::standalone(shared, record, &node, TAKE_SECONDS, action);
+        let shared = Arc::clone(shared);
+        asking.spawn(async move {
+            let answer = shared.ask(&node, order).await;
+            (node, answer.and_then(taken))
+        });
+    }
+    let results = asking.join_all().await;
+    shared.snapshot_failures.update(&record.name, |failures| {
+        for (node, result) in &results {
+            match result {
+                Ok(_) => failures.remove(node),
+                Err(problem) => failures.insert(node.clone(), problem.clone()),
+            };
+        }
+    });
+    results
+}
+
+fn taken(done: OrderDone) -> Result<SnapshotInfo, Problem> {
+    let result = query::succeeded(done.result.unwrap_or_default())?;
+    result
+        .snapshot
+        .ok_or_else(|| result.problem.unwrap_or_default())
+}
+
+// ---- what operators ask
+
+/// Whether anybody could save something now.
+pub fn possible(shared: &Shared, record: &ClusterRecord) -> bool {
+    members(shared, record).iter().any(|it| it.able)
+}
+
+pub async fn create(
+    shared: &Arc<Shared>,
+    caller: &str,
+    request: &CreateSnapshotRequest,
+) -> Result<CreateSnapshotResponse, Problem> {
+    let name = &request.cluster;
+    let record = shared.cluster_entry(name)?.value;
+    let mut left = members(shared, &record);
+    left.retain(|it| it.able);
+    if left.is_empty() {
+        return Err(Problem::new(
+            "refused-no-quorum",
+            "no member answers with a quorum behind it, so that nothing can be saved",
+        )
+        .at(name)
+        .next(format!(
+            "quorate status {name}; quorate snapshot list --cluster {name} shows what there is"
+        )));
+    }
+    let audit = Transaction::new().audit(caller, "create-snapshot", name);
+    shared.commit(audit).await?;
+    let mut answer = CreateSnapshotResponse::default();
+    // All under one id.
+    let snapshot = shared.new_id().to_string();
+    while answer.snapshots.len() < COPIES && !left.is_empty() {
+        let nodes = choose(left.iter().collect(), COPIES - answer.snapshots.len());
+        left.retain(|it| !nodes.contains(&it.node));
+        for (node, result) in take(shared, &record, &snapshot, nodes).await {
+            match result {
+                Ok(info) => answer.snapshots.push(line(&record, &node, info, true)),
+                Err(problem) => answer.problems.push(problem.at(node)),
+            }
+        }
+    }
+    match (answer.snapshots.as_slice(), answer.problems.pop()) {
+        ([], Some(problem)) => Err(problem),
+        (_, problem) => {
+            answer.problems.extend(problem);
+            Ok(answer)
+        }
+    }
+}
+
+pub async fn send(
+    shared: &Arc<Shared>,
+    caller: &str,
+    request: ExportSnapshotRequest,
+    transfer: &str,
+) -> Result<(), Problem> {
+    let name = &request.cluster;
+    let record = shared.cluster_entry(name)?.value;
+    if record.spec.node(&request.node).is_none() {
+        return Err(Problem::new("missing-node", "the cluster has no such node")
+            .at(request.node)
+            .next("quorate snapshot list"));
+    }
+    let detail = format!("{name}: {} of {}", request.snapshot, request.node);
+    let audit = Transaction::new().audit(caller, "export-snapshot", detail);
+    shared.commit(audit).await?;
+    let action = Action::SendSnapshot(SendSnapshot {
+        snapshot: request.snapshot,
+        transfer: transfer.to_owned(),
+    });
+    let result = query::run(shared, &record, &request.node, SEND_SECONDS, action).await?;
+    query::succeeded(result).map_err(|problem| problem.at(request.node))?;
+    Ok(())
+}
+
+/// Also of members that are away: as they reported last since this coordinator started.
+pub fn list(shared: &Shared, name: &str) -> Result<ListSnapshotsResponse, Problem> {
+    let records = shared.clusters_named(name)?;
+    let mut snapshots = Vec::new();
+    for record in &records {
+        for (node, agent) in shared.agents_of(record) {
+            let held = agent.report.iter().flat_map(|report| &report.snapshots);
+            snapshots.extend(held.map(|info| line(record, &node, info.clone(), agent.connected)));
+        }
+    }
+    // Newest first, and those of one time together.
+    let id = |line: &SnapshotLine| line.snapshot.as_ref().map(|it| it.id.clone());
+    snapshots.sort_by(|a, b| (&a.cluster, id(b), &a.node).cmp(&(&b.cluster, id(a), &b.node)));
+    Ok(ListSnapshotsResponse { snapshots })
+}
+
+fn line(record: &ClusterRecord, node: &str, info: SnapshotInfo, connected: bool) -> SnapshotLine {
+    SnapshotLine {
+        cluster: record.name.clone(),
+        node: node.to_owned(),
+        snapshot: Some(info),
+        connected,
+    }
+}
+
+/// For `quorate check`: whether the schedule keeps up, and how bad it is if not.
+pub fn overdue(shared: &Shared, record: &ClusterRecord) -> Option<(Severity, Problem)> {
+    let every_ms = u64::from(record.spec.snapshots.every_seconds?) * 1_000;
+    let members = members(shared, record);
+    let newest = members.iter().filter_map(|member| member.newest_ms).max();
+    // A cluster's id says when it was made.
+    let made = ulid::Ulid::from_string(&record.id.to_ascii_uppercase()).map(|id| id.timestamp_ms());
+    let since = newest.or(made.ok())?;
+    let now = shared.now_ms();
+    let age = now.saturating_sub(since);
+    let failed = failures(shared, &record.name, &members);
+    if age <= 2 * every_ms {
+        return single(&members, &failed, 2 * every_ms, now);
+    }
+    let what = match newest {
+        Some(_) => format!(
+            "the newest snapshot of etcd is {} minutes old",
+            age / 60_000
+        ),
+        None => "there is no snapshot of etcd".to_owned(),
+    };
+    let problem = Problem::new("snapshot-overdue", what)
+        .because(match failed.is_empty() {
+            true => "no voter answers, or its disk is full".to_owned(),
+            false => failed.join("; "),
+        })
+        .next(format!(
+            "quorate snapshot create --cluster {} says why",
+            record.name
+        ));
+    Some((Severity::Warning, problem))
+}
+
+/// Why the last snapshot failed on each of `members`, as "node: cause".
+fn failures(shared: &Shared, cluster: &str, members: &[MemberView]) -> Vec<String> {
+    let failures = shared.snapshot_failures.get(cluster).unwrap_or_default();
+    let why = |it: &MemberView| Some(format!("{}: {}", it.node, failures.get(&it.node)?.what));
+    members.iter().filter_map(why).collect()
+}
+
+/// A copy that is the only one goes with its machine. That is so by itself where there is one member, which is as valid a file as any:
+/// it is said, and nothing has failed.
+fn single(
+    members: &[MemberView],
+    failed: &[String],
+    recent_ms: u64,
+    now_ms: u64,
+) -> Option<(Severity, Problem)> {
+    let recent = |it: &&MemberView| {
+        it.newest_ms
+            .is_some_and(|at| now_ms.abs_diff(at) <= recent_ms)
+    };
+    let holders: Vec<&str> = (members.iter().filter(recent))
+        .map(|it| it.node.as_str())
+        .collect();
+    let [only] = holders.as_slice() else {
+        return None;
+    };
+    let what = format!("only {only} holds a recent snapshot of etcd");
+    let problem = Problem::new("snapshot-single", what);
+    if members.len() < COPIES {
+        let problem = problem
+            .because("it is the only member, and lost together with its snapshots")
+            .next(
+                "keep copies on another machine: quorate snapshot export ID FILE; or add members",
+            );
+        return Some((Severity::Ok, problem));
+    }
+    let problem = problem
+        .because(match failed.is_empty() {
+            true => "another member is about to save its own, or is away".to_owned(),
+            false => failed.join("; "),
+        })
+        .next("quorate snapshot create saves on two members, or says why not");
+    Some((Severity::Warning, problem))
+}

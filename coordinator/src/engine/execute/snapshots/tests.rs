@@ -1,0 +1,166 @@
+use super::*;
+use crate::engine::api::EngineApi;
+use crate::engine::testing::World;
+use crate::engine::tests::{apply, end, start};
+use crate::store::Store;
+
+#[test]
+fn one_copy_is_too_few() {
+    let members = |ages: &[Option<u64>]| -> Vec<MemberView> {
+        let nodes = ["a", "b", "c"].iter().zip(ages);
+        nodes
+            .map(|(node, age)| member(node, true, false, *age))
+            .collect()
+    };
+    for (ages, said) in [
+        (&[Some(1), Some(5), None][..], false),
+        (&[Some(1), None, None], true),
+        (&[Some(1), Some(13), None], true),
+        // ProgressReporter as overdue, not as this.
+        (&[None, None, None], false),
+        (&[Some(1)], true),
+    ] {
+        let found = single(&members(ages), &[], 12 * HOUR, NOW);
+        assert_eq!(found.is_some(), said, "{ages:?}");
+        let Some((severity, problem)) = found else {
+            continue;
+        };
+        // Nobody else could save it: what helps is another one, and nothing is wrong.
+        let lone = ages.len() == 1;
+        assert_eq!(problem.next.contains("snapshot export"), lone, "{ages:?}");
+        assert_eq!(severity == Severity::Ok, lone, "{ages:?}");
+    }
+}
+
+const HOUR: u64 = 3_600_000;
+const NOW: u64 = 1_000 * HOUR;
+
+fn member(node: &str, able: bool, leader: bool, age_hours: Option<u64>) -> MemberView {
+    MemberView {
+        node: node.to_owned(),
+        able,
+        leader,
+        newest_ms: age_hours.map(|age| NOW - age * HOUR),
+    }
+}
+
+#[test]
+fn two_members_hold_a_recent_one() {
+    type Row<'a> = (&'a str, Vec<MemberView>, &'a [&'a str]);
+    let rows: Vec<Row<'_>> = vec![
+        (
+            "none yet, the leader is spared",
+            vec![
+                member("a", true, true, None),
+                member("b", true, false, None),
+                member("c", true, false, None),
+            ],
+            &["b", "c"],
+        ),
+        (
+            "a single member",
+            vec![member("a", true, true, None)],
+            &["a"],
+        ),
+        (
+            "two are recent",
+            vec![
+                member("a", true, true, None),
+                member("b", true, false, Some(1)),
+                member("c", true, false, Some(5)),
+            ],
+            &[],
+        ),
+        (
+            "one is too old",
+            vec![
+                member("a", true, true, None),
+                member("b", true, false, Some(1)),
+                member("c", true, false, Some(6)),
+            ],
+            &["c"],
+        ),
+        (
+            "who holds one is away: still a copy",
+            vec![
+                member("a", true, true, None),
+                member("b", false, false, Some(1)),
+                member("c", true, false, None),
+            ],
+            &["c"],
+        ),
+        (
+            "no quorum",
+            vec![
+                member("a", false, false, Some(9)),
+                member("b", false, false, None),
+            ],
+            &[],
+        ),
+        (
+            "only the leader can",
+            vec![
+                member("a", true, true, Some(9)),
+                member("b", false, false, Some(9)),
+            ],
+            &["a"],
+        ),
+        (
+            "a clock from the future",
+            vec![MemberView {
+                newest_ms: Some(NOW + 7 * HOUR),
+                ..member("a", true, true, None)
+            }],
+            &["a"],
+        ),
+    ];
+    for (case, members, expected) in rows {
+        assert_eq!(due(&members, 6 * HOUR, NOW), expected, "{case}");
+    }
+}
+
+/// A full disk on one of the two: told, and the third member takes its part.
+#[tokio::test(start_paused = true)]
+async fn what_one_member_cannot_another_takes() {
+    const FILE: &str = "name: c\ndistribution: etcd\nsnapshots: {every: never}\nnodes:\n\
+        - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
+        - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
+        - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
+    let world = World::new(&["n1", "n2", "n3"]);
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
+    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    let refuses = |node: &str, kind| {
+        world.state().nodes.get_mut(node).expect("node").refuses = kind;
+    };
+    let request = || CreateSnapshotRequest {
+        cluster: "c".into(),
+    };
+    let record = engine.shared.cluster("c").expect("store").expect("cluster");
+    let told = || failures(&engine.shared, "c", &members(&engine.shared, &record));
+
+    refuses("n2", Some("take-snapshot"));
+    let answer = engine.create_snapshot("admin/test", request()).await;
+    let answer = answer.expect("saved");
+    let held: Vec<&str> = answer.snapshots.iter().map(|it| it.node.as_str()).collect();
+    assert_eq!(held, ["n3", "n1"], "the leader last");
+    let ids = answer
+        .snapshots
+        .iter()
+        .filter_map(|it| it.snapshot.as_ref());
+    let ids: std::collections::BTreeSet<&str> = ids.map(|it| it.id.as_str()).collect();
+    assert_eq!(ids.len(), 1, "all of one time have one id");
+    assert_eq!(answer.problems.len(), 1);
+    assert_eq!(answer.problems[0].r#where, "n2");
+    assert_eq!(told(), ["n2: take-snapshot"]);
+
+    refuses("n2", None);
+    let answer = engine.create_snapshot("admin/test", request()).await;
+    assert_eq!(answer.expect("saved").snapshots.len(), 2);
+    assert_eq!(told().len(), 0, "it has taken one since");
+    for node in ["n1", "n2", "n3"] {
+        refuses(node, Some("take-snapshot"));
+    }
+    let nobody = engine.create_snapshot("admin/test", request()).await;
+    assert_eq!(nobody.expect_err("nobody could").code, "refused-here");
+}

@@ -1,0 +1,240 @@
+//! Classifies certificates by their expiry, and finds those that are due for renewal.
+
+use crate::engine::agents::AgentState;
+use crate::engine::state::records::{COORDINATOR, ClusterRecord};
+use quorate_planner::model::{NodeName, Renewal};
+use quorate_proto::v1::*;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The kind of an agent's own.
+pub const AGENT: &str = "agent";
+const OK: &str = "ok";
+const UNREADABLE: &str = "unreadable";
+const DAY: i64 = 24 * 3600;
+/// Warned of this long ahead; what is renewed by itself is renewed before.
+const SOON: i64 = 30 * DAY;
+/// Renewed by themselves once less than this part of the lifetime is left, a third as cert-manager and the kubelet do.
+const DUE_PART: i64 = 3;
+/// And up to this part of the lifetime earlier, by the cluster's name, so that many clusters of one day do not renew at one hour.
+const SPREAD_PART: i64 = 20;
+/// No warning before less than this part is left: agents renew their own at a random moment around the third.
+const LATE_PART: i64 = 4;
+
+pub fn judge(cluster: &str, node: &str, certificate: CertificateInfo, now: i64) -> NodeCertificate {
+    let state = state(&certificate, now);
+    let next = match state {
+        OK => String::new(),
+        UNREADABLE => format!("on {node}: look at {}", certificate.place),
+        _ => next_step(cluster, node, &certificate),
+    };
+    NodeCertificate {
+        cluster: cluster.to_owned(),
+        node: node.to_owned(),
+        certificate: Some(certificate),
+        state: state.to_owned(),
+        next,
+    }
+}
+
+fn state(certificate: &CertificateInfo, now: i64) -> &'static str {
+    let left = certificate.not_after_unix - now;
+    if certificate.problem.is_some() {
+        UNREADABLE
+    } else if left <= 0 {
+        "ended"
+    } else if left < SOON && left < lifetime(certificate) / LATE_PART {
+        "ends-soon"
+    } else {
+        OK
+    }
+}
+
+/// Of a cluster itself, for who wants to know whether anything is to be done.
+pub fn summary(agents: &BTreeMap<String, AgentState>, now_ms: u64) -> CertificateSummary {
+    let now = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
+    let mut summary = CertificateSummary::default();
+    let mut first = BTreeMap::new();
+    for (node, agent) in agents {
+        let reported = agent.report.iter().flat_map(|report| &report.certificates);
+        for one in reported.filter(|it| it.kind != AGENT) {
+            summary.known += 1;
+            summary.not_ok += u32::from(state(one, now) != OK);
+            let Some(part) = part(&one.kind).filter(|_| one.not_after_unix != 0) else {
+                continue;
+            };
+            let end = (one.not_after_unix, node);
+            let earliest = first.entry(part).or_insert(end);
+            *earliest = end.min(*earliest);
+        }
+    }
+    let shown = |(name, (expires_unix, owner)): (&str, (i64, &String))| CertificateStatus {
+        owner: owner.clone(),
+        name: name.to_owned(),
+        expires_unix,
+    };
+    summary.first = first.into_iter().map(shown).collect();
+    summary
+}
+
+/// What the cluster stands still without.
+fn part(kind: &str) -> Option<&'static str> {
+    match kind {
+        "api-server" => Some("api-server"),
+        "ca" => Some("ca"),
+        other => other.starts_with("etcd-").then_some("etcd"),
+    }
+}
+
+fn next_step(cluster: &str, node: &str, certificate: &CertificateInfo) -> String {
+    if certificate.renewable {
+        format!("quorate certificates renew --cluster {cluster} --node {node}")
+    } else if certificate.authority {
+        "an authority is not renewed by itself: plan its replacement".to_owned()
+    } else if node == COORDINATOR {
+        "it renews itself: journalctl -u quorate-coordinator says why it did not".to_owned()
+    } else {
+        format!(
+            "it renews itself; if it does not: quorate logs {node} kubelet; quorate logs {node} agent"
+        )
+    }
+}
+
+/// When it was issued; whoever renews it counts the same way.
+pub fn issued_unix(certificate: &CertificateInfo) -> i64 {
+    match certificate.issued_unix {
+        0 => certificate.not_before_unix + skew(),
+        at => at,
+    }
+}
+
+fn skew() -> i64 {
+    i64::try_from(quorate_pki::SKEW.as_secs()).unwrap_or_default()
+}
+
+/// Not from the begin of its validity, which may be that of its authority, years ago.
+fn lifetime(certificate: &CertificateInfo) -> i64 {
+    certificate.not_after_unix - issued_unix(certificate) + skew()
+}
+
+/// A renewal of the nodes whose certificates are due now.
+pub fn due(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+    now_ms: u64,
+) -> Option<Renewal> {
+    let now = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
+    let is_due = |certificate: &CertificateInfo| {
+        let lifetime = lifetime(certificate);
+        let early = spread(&record.id) * (lifetime / SPREAD_PART) / 1_000;
+        certificate.renewable
+            && certificate.problem.is_none()
+            && certificate.not_after_unix - now < lifetime / DUE_PART + early
+    };
+    let nodes: BTreeSet<NodeName> = record
+        .spec
+        .members()
+        .filter(|node| {
+            let agent = agents.get(&node.config.name).filter(|it| it.connected);
+            let report = agent.and_then(|it| it.report.as_ref());
+            report.is_some_and(|it| it.certificates.iter().any(is_due))
+        })
+        .map(|node| NodeName(node.config.name.clone()))
+        .collect();
+    (!nodes.is_empty()).then_some(Renewal {
+        since_unix: now,
+        nodes,
+    })
+}
+
+/// 0 to 999, the same for the same cluster.
+fn spread(id: &str) -> i64 {
+    let sum = id.bytes().fold(7_u64, |sum, byte| {
+        sum.wrapping_mul(31).wrapping_add(byte.into())
+    });
+    i64::try_from(sum % 1_000).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    fn certificate(from_day: i64, to_day: i64) -> CertificateInfo {
+        CertificateInfo {
+            not_before_unix: from_day * DAY,
+            not_after_unix: to_day * DAY,
+            renewable: true,
+            ..CertificateInfo::default()
+        }
+    }
+
+    #[test]
+    fn states_by_what_is_left() {
+        for (from, to, at, state) in [
+            (0, 365, 100, "ok"),
+            (0, 365, 336, "ends-soon"),
+            (0, 365, 365, "ended"),
+            // An agent's own, of a month, on the last day on which it may be renewed, and after it.
+            (0, 30, 22, "ok"),
+            (0, 30, 23, "ends-soon"),
+        ] {
+            let judged = judge("c", "n", certificate(from, to), at * DAY);
+            assert_eq!(judged.state, state, "{from}-{to} at {at}");
+            assert_eq!(judged.next.is_empty(), state == "ok");
+        }
+    }
+
+    #[test]
+    fn a_summary_names_whose_ends_first() {
+        let of = |kind: &str, to_day| CertificateInfo {
+            kind: kind.to_owned(),
+            ..certificate(0, to_day)
+        };
+        let broken = CertificateInfo {
+            problem: Some(Problem::default()),
+            ..of("etcd-peer", 0)
+        };
+        let agent = |certificates: &[CertificateInfo]| AgentState {
+            report: Some(Arc::new(NodeReport {
+                certificates: certificates.to_vec(),
+                ..NodeReport::default()
+            })),
+            ..AgentState::default()
+        };
+        let n1 = [of("api-server", 365), of("ca", 3_650), of("agent", 1)];
+        let n2 = [of("api-server", 300), of("etcd-server", 120), broken];
+        let agents = BTreeMap::from([("n1".into(), agent(&n1)), ("n2".into(), agent(&n2))]);
+        let found = summary(&agents, 100 * DAY.unsigned_abs() * 1_000);
+        assert_eq!((found.known, found.not_ok), (5, 2), "{found:?}");
+        let first = found.first.iter();
+        let first: Vec<_> = first
+            .map(|it| (&*it.name, &*it.owner, it.expires_unix / DAY))
+            .collect();
+        let expected = [
+            ("api-server", "n2", 300),
+            ("ca", "n1", 3_650),
+            ("etcd", "n2", 120),
+        ];
+        assert_eq!(first, expected);
+    }
+
+    /// By a cluster's authority that is ten years old.
+    #[test]
+    fn a_lifetime_begins_when_a_certificate_was_issued() {
+        let renewed = CertificateInfo {
+            issued_unix: 3_650 * DAY,
+            ..certificate(0, 3_650 + 365)
+        };
+        assert_eq!(lifetime(&renewed) / DAY, 365);
+        assert_eq!(lifetime(&certificate(0, 365)) / DAY, 365, "an older agent");
+    }
+
+    #[test]
+    fn the_spread_is_bounded_and_steady() {
+        for id in ["", "a", "01j0000000000000000000000"] {
+            assert!((0..1_000).contains(&spread(id)));
+            assert_eq!(spread(id), spread(id));
+        }
+        assert_ne!(spread("a"), spread("b"));
+    }
+}

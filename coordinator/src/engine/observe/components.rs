@@ -1,0 +1,70 @@
+//! The health of DNS, kube-proxy, the add-ons and the controllers, as the control planes report it. No decision depends
+//! on it, so a component that is down never blocks the operation that would repair it.
+
+use super::pace::FRESH_AT_REST_MS;
+use crate::engine::agents::AgentState;
+use crate::engine::state::records::ClusterRecord;
+use quorate_planner::model::Time;
+use quorate_proto::v1::{CheckLine, Finding, Severity};
+use std::collections::BTreeMap;
+
+/// Empty if the agents are older and do not report components.
+pub fn lines(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+    now: Time,
+) -> Vec<CheckLine> {
+    let line = |category: &str, node: &str, finding: &Finding| CheckLine {
+        category: category.to_owned(),
+        node: node.to_owned(),
+        finding: Some(finding.clone()),
+    };
+    let mut of_cluster: Vec<&Finding> = Vec::new();
+    let mut of_nodes = Vec::new();
+    for node in record.spec.members() {
+        let agent = agents.get(&node.config.name);
+        let agent =
+            agent.filter(|it| it.connected && now.since(Time(it.reported_ms)) <= FRESH_AT_REST_MS);
+        let Some(view) = agent.and_then(|it| it.report.as_ref()?.kube.as_ref()) else {
+            continue;
+        };
+        let own = view.own_components.iter();
+        of_nodes.extend(own.map(|it| line("node", &node.config.name, it)));
+        // The best view counts: a control plane that has just joined cannot reach DNS yet, and a recovery is seen by one of them first.
+        for finding in &view.cluster_components {
+            match of_cluster.iter_mut().find(|it| it.name == finding.name) {
+                Some(known) if finding.severity() < known.severity() => *known = finding,
+                Some(_) => {}
+                None => of_cluster.push(finding),
+            }
+        }
+    }
+    // The cluster remembers add-ons that the file no longer lists.
+    of_cluster.retain(|it| it.name != "Addons" || !record.spec.manifests.is_empty());
+    let of_cluster = of_cluster
+        .into_iter()
+        .map(|it| line("cluster", &record.name, it));
+    of_cluster.chain(of_nodes).collect()
+}
+
+/// One line for each component that is down, with the reason. It completes the phrase "waits for".
+pub fn down(lines: &[CheckLine]) -> Vec<String> {
+    let reason = |line: &CheckLine| {
+        let finding = line
+            .finding
+            .as_ref()
+            .filter(|it| it.severity() == Severity::Fatal)?;
+        let problem = finding.problem.clone().unwrap_or_default();
+        let mut text = format!("{} to recover: {}", finding.name, problem.what);
+        if !problem.r#where.is_empty() {
+            text += &format!(" on {}", problem.r#where);
+        }
+        // The end of a log has the reason. `check` shows more of it.
+        let cause: Vec<&str> = problem.cause.lines().map(str::trim).collect();
+        if !cause.is_empty() {
+            text += &format!(" ({})", cause[cause.len().saturating_sub(2)..].join("; "));
+        }
+        Some(text)
+    };
+    lines.iter().filter_map(reason).collect()
+}

@@ -1,0 +1,337 @@
+//! Builds the facts about the endpoint: certificate SANs, endpoint references, and who still connects to the old
+//! address.
+
+use super::certificates::issued_unix;
+use super::sources::{Sources, fresh_report};
+use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{desired, load_balancer};
+use crate::spec::address::parse_host;
+use quorate_planner::model::*;
+use quorate_proto::v1::{CarrierKind, ClusterObjects, Endpoint, NodeReport, ServingMember};
+use std::collections::BTreeSet;
+
+/// Requests that were not approved do not match their nodes; a kubelet makes a new one after about this long.
+const LOOK_AGAIN_MS: u64 = 60_000;
+/// Of a node that was worked on just now: its kubelet may have asked since, and until it is answered nobody reads its logs.
+const LOOK_SOON_MS: u64 = 3_000;
+/// As the kernel names its process.
+const KUBE_PROXY: &str = "kube-proxy";
+
+pub fn endpoint(report: &NodeReport) -> Observed<EndpointFacts> {
+    let Some(view) = &report.endpoint else {
+        return Observed::Unknown;
+    };
+    Observed::Known(EndpointFacts {
+        serving: view.serving.as_ref().map(|serving| ServingFacts {
+            names: canonical(&serving.names),
+            fingerprint: serving.fingerprint.clone(),
+        }),
+        carriers: view
+            .carriers
+            .iter()
+            .map(|carrier| CarrierFacts {
+                place: carrier.place.clone(),
+                value: carrier.value.clone(),
+                follows: carrier.kind() == CarrierKind::Follows,
+            })
+            .collect(),
+    })
+}
+
+/// As the wanted ones are written. People spell names in their own way, and agents take each spelling for the same name.
+fn canonical(names: &[String]) -> BTreeSet<String> {
+    let one = |name: &String| parse_host(name).unwrap_or_else(|_| name.clone());
+    names.iter().map(one).collect()
+}
+
+/// Unknown until the agent has reported certificates at all.
+pub fn oldest_issue(report: &NodeReport) -> Observed<Option<i64>> {
+    if report.certificates.is_empty() {
+        return Observed::Unknown;
+    }
+    let renewable = report.certificates.iter().filter(|it| it.renewable);
+    Observed::Known(renewable.map(issued_unix).min())
+}
+
+/// Whether one of those has ended.
+pub fn ended(report: &NodeReport, now: Time) -> Observed<bool> {
+    if report.certificates.is_empty() {
+        return Observed::Unknown;
+    }
+    let now = i64::try_from(now.0 / 1_000).unwrap_or(i64::MAX);
+    // Of one that cannot be read no end is known.
+    let mut renewable = report.certificates.iter().filter(|it| it.renewable);
+    Observed::Known(renewable.any(|it| it.not_after_unix != 0 && it.not_after_unix <= now))
+}
+
+/// As they were read last by any member, unless that was before we wrote them.
+pub fn objects(sources: &Sources<'_>) -> Observed<ObjectFacts> {
+    match newest_objects(sources) {
+        None => Observed::Unknown,
+        Some(objects) => Observed::Known(ObjectFacts {
+            kubeadm: objects.kubeadm_endpoint.clone(),
+            names: canonical(&objects.kubeadm_names),
+            info: objects.info_endpoint.clone(),
+            info_signed: objects.info_signed,
+            proxy: objects.proxy_endpoint.clone(),
+            proxies: objects
+                .proxies
+                .iter()
+                .map(|(node, address)| (NodeName(node.clone()), address.clone()))
+                .collect(),
+            serving_requests: (objects.serving_requests.iter())
+                .filter(|node| {
+                    let ended = sources.ended.get(*node).map(|it| it.at_ms);
+                    // On the member that approves, that was the last look itself.
+                    let ordered = ended.filter(|at| *at != sources.approved_ms).map(Time);
+                    is_due(Time(sources.approved_ms), ordered, sources.now)
+                })
+                .cloned()
+                .map(NodeName)
+                .collect(),
+        }),
+    }
+}
+
+/// Whether to look at a node's request. `looked`: when all were last; `ordered`: when the node's last order ended.
+fn is_due(looked: Time, ordered: Option<Time>, now: Time) -> bool {
+    let new = ordered.is_some_and(|it| now.since(it) < LOOK_AGAIN_MS);
+    now.since(looked) >= if new { LOOK_SOON_MS } else { LOOK_AGAIN_MS }
+}
+
+fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
+    let reports = sources.intent.members().filter_map(|node| {
+        let agent = sources.agents.get(&node.name.0)?;
+        let objects = fresh_report(sources, agent)?
+            .endpoint
+            .as_ref()?
+            .objects
+            .as_ref()?;
+        let read_ms = agent.reported_ms.saturating_sub(objects.age_ms.into());
+        (read_ms >= sources.objects_ended_ms).then_some((read_ms, objects))
+    });
+    reports
+        .max_by_key(|(at, _)| *at)
+        .map(|(_, objects)| objects)
+}
+
+/// Members that answer now, with what they present.
+pub fn servers(facts: &Facts) -> Vec<ServingMember> {
+    let answering = facts.nodes.iter().filter_map(|(name, node)| {
+        let serving = node.endpoint.known()?.serving.as_ref()?;
+        (node.connected && !facts.behind.contains(name)).then(|| ServingMember {
+            name: name.0.clone(),
+            fingerprint: serving.fingerprint.clone(),
+        })
+    });
+    answering.collect()
+}
+
+/// Those of them that are to be found behind the endpoint, or the rotation's target: a member's own address leads to that member alone.
+pub fn behind_target(facts: &Facts, intent: &Intent) -> Vec<ServingMember> {
+    let rotation = intent.rotation();
+    let target = rotation.filter(|it| !it.external).map(|it| &it.target.host);
+    let alone = target.and_then(|host| intent.member_at(host));
+    let mut servers = servers(facts);
+    servers.retain(|it| alone.is_none_or(|node| node.name.0 == it.name));
+    servers
+}
+
+/// Endpoints whose connections the agents count.
+pub fn watched(record: &ClusterRecord) -> Vec<Endpoint> {
+    let Some(rotation) = record.active.rotation() else {
+        return Vec::new();
+    };
+    let other = rotation.other.iter();
+    other
+        .chain([&rotation.target])
+        .map(desired::endpoint)
+        .collect()
+}
+
+/// Who dials the address that goes.
+#[derive(Default)]
+pub struct Dialers {
+    /// Whether everybody who can be reached was asked.
+    pub known: bool,
+    pub by: Vec<String>,
+    /// Connections that came through load balancers that serve nothing else, so far.
+    pub so_far: u64,
+}
+
+pub fn dialers(sources: &Sources<'_>) -> Dialers {
+    let record = sources.record;
+    let other = record.active.rotation().and_then(|it| it.other.clone());
+    let Some(other) = other else {
+        return Dialers::default();
+    };
+    let mut dialers = Dialers {
+        known: true,
+        ..Dialers::default()
+    };
+    let watched = desired::endpoint(&other);
+    for node in &sources.intent.nodes {
+        let Some(agent) = sources.agents.get(&node.name.0).filter(|it| it.connected) else {
+            continue; // waited for elsewhere
+        };
+        let Some(report) = fresh_report(sources, agent) else {
+            dialers.known = false;
+            continue;
+        };
+        if node.balancer {
+            count_clients(record, &node.name.0, report, &mut dialers);
+        }
+        // A member goes on calling its own address, whatever the endpoint is.
+        if !(node.member || node.worker) || node.address == other.host {
+            continue;
+        }
+        let dials = report.endpoint.iter().flat_map(|view| &view.dials);
+        match dials
+            .into_iter()
+            .find(|it| it.endpoint.as_ref() == Some(&watched))
+        {
+            None => dialers.known = false,
+            Some(count) if count.established == 0 => {}
+            Some(count) => dialers.by.push(format!(
+                "{} ({} connections{})",
+                node.name,
+                count.established,
+                programs(&count.programs)
+            )),
+        }
+    }
+    dialers
+}
+
+/// Nodes whose kube-proxy dials the address that goes, and was not started anew yet. One that dials it even after that was told to by another
+/// hand: to start it again and again would change nothing.
+pub fn stray_proxies(sources: &Sources<'_>) -> BTreeSet<NodeName> {
+    let rotation = sources.record.active.rotation();
+    let Some(other) = rotation.and_then(|it| it.other.as_ref()) else {
+        return BTreeSet::new();
+    };
+    let goes = desired::endpoint(other);
+    let strays = |name: &&NodeName| {
+        let agent = sources.agents.get(&name.0);
+        let report = agent.and_then(|agent| fresh_report(sources, agent));
+        !sources.proxies.contains(*name) && report.is_some_and(|it| proxy_dials(it, &goes))
+    };
+    let nodes = sources.intent.nodes.iter().map(|node| &node.name);
+    nodes.filter(strays).cloned().collect()
+}
+
+fn proxy_dials(report: &NodeReport, address: &Endpoint) -> bool {
+    let dials = report.endpoint.iter().flat_map(|view| &view.dials);
+    let mut to = dials.filter(|it| it.endpoint.as_ref() == Some(address));
+    to.any(|it| it.programs.iter().any(|program| program == KUBE_PROXY))
+}
+
+fn programs(programs: &[String]) -> String {
+    let distinct: BTreeSet<&str> = programs.iter().map(String::as_str).collect();
+    if distinct.is_empty() {
+        return String::new();
+    }
+    let list: Vec<&str> = distinct.into_iter().collect();
+    format!(": {}", list.join(", "))
+}
+
+fn count_clients(record: &ClusterRecord, node: &str, report: &NodeReport, dialers: &mut Dialers) {
+    let leaving = load_balancer::leaving_frontends(record, node);
+    let view = report.load_balancer.iter().flat_map(|view| &view.frontends);
+    for frontend in view.filter(|it| leaving.contains(&it.name)) {
+        dialers.so_far += frontend.total;
+        if frontend.current > 0 {
+            dialers.by.push(format!(
+                "{} clients of the front end {} on {node}",
+                frontend.current, frontend.name
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::{CertificateInfo, DialCount, EndpointView};
+
+    #[test]
+    fn a_kubelet_that_has_just_joined_is_answered_soon() {
+        for (looked, ordered, due) in [
+            (99, Some(98), false),
+            (97, Some(98), true),
+            (97, Some(40), false),
+            (41, None, false),
+            (40, None, true),
+        ] {
+            let at = |seconds: u64| Time(seconds * 1_000);
+            assert_eq!(
+                is_due(at(looked), ordered.map(at), at(100)),
+                due,
+                "{looked} {ordered:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn one_that_has_ended_is_seen_by_our_clock() {
+        let one = |renewable, not_after_unix| CertificateInfo {
+            renewable,
+            not_after_unix,
+            ..CertificateInfo::default()
+        };
+        let at_100_s = |certificates: &[CertificateInfo]| {
+            let report = NodeReport {
+                certificates: certificates.to_vec(),
+                ..NodeReport::default()
+            };
+            ended(&report, Time(100_000))
+        };
+        for (certificates, expected) in [
+            (vec![], Observed::Unknown),
+            (vec![one(true, 101), one(true, 100)], Observed::Known(true)),
+            (vec![one(true, 101)], Observed::Known(false)),
+            // Renews itself; cannot be read.
+            (vec![one(false, 99), one(true, 0)], Observed::Known(false)),
+        ] {
+            assert_eq!(at_100_s(&certificates), expected, "{certificates:?}");
+        }
+    }
+
+    #[test]
+    fn a_kube_proxy_that_dials_an_address_is_seen() {
+        let address = |host: &str| Endpoint {
+            host: host.to_owned(),
+            port: 6443,
+        };
+        let dials = |host: &str, programs: &[&str]| DialCount {
+            endpoint: Some(address(host)),
+            established: 1,
+            programs: programs.iter().map(|it| (*it).to_owned()).collect(),
+        };
+        for (dials, expected) in [
+            (vec![dials("new", &["kube-proxy", "kubelet"])], true),
+            (vec![dials("new", &["kubelet"])], false),
+            (
+                vec![dials("old", &["kube-proxy"]), dials("new", &[])],
+                false,
+            ),
+            (vec![], false),
+        ] {
+            let report = NodeReport {
+                endpoint: Some(EndpointView {
+                    dials,
+                    ..EndpointView::default()
+                }),
+                ..NodeReport::default()
+            };
+            assert_eq!(proxy_dials(&report, &address("new")), expected);
+        }
+    }
+
+    #[test]
+    fn a_name_is_the_same_in_each_spelling() {
+        let names = ["API.example", "FD00:0::5", "*.Example"].map(str::to_owned);
+        let expected = ["api.example", "fd00::5", "*.Example"].map(str::to_owned);
+        assert_eq!(canonical(&names), expected.into());
+    }
+}

@@ -1,0 +1,95 @@
+//! What reports come to.
+
+use super::*;
+use crate::engine::observe::sources::Ended;
+use quorate_proto::limits::PROTOCOL;
+use quorate_proto::v1::EtcdMember;
+
+#[test]
+fn an_older_agent_lacks_what_came_after_it() {
+    for (protocol, count) in [(0, SINCE.len()), (PROTOCOL, 0), (PROTOCOL + 1, 0)] {
+        let agent = AgentState {
+            protocol,
+            ..AgentState::default()
+        };
+        assert_eq!(lacks(&agent).len(), count, "{protocol}");
+    }
+}
+
+/// A founder whose disk was lost, beside a member that has no quorum: nobody joins it, and so loses what is left.
+#[test]
+fn a_cluster_that_was_formed_anew_is_not_taken_for_the_old_one() {
+    let view = |member_id, applied_index, linearizable| EtcdView {
+        running: true,
+        cluster_id: 7,
+        member_id,
+        applied_index,
+        linearizable,
+        members: vec![EtcdMember {
+            id: 1,
+            ..EtcdMember::default()
+        }],
+        ..EtcdView::default()
+    };
+    let founder = view(1, 10, true);
+    for (other, conflict) in [
+        (view(2, 5_000, false), true),
+        // Removed, and about to notice.
+        (view(2, 9, false), false),
+        // It does not know who it is yet.
+        (view(0, 5_000, false), false),
+        (view(1, 11, false), false),
+    ] {
+        let list = member_list(&[("n1", &founder), ("n2", &other)]);
+        assert_eq!(
+            matches!(list, MemberList::Conflict(_)),
+            conflict,
+            "{other:?}"
+        );
+    }
+}
+
+#[test]
+fn an_etcd_that_receives_its_data_is_there() {
+    for (running, receives, there) in [
+        (true, false, true),
+        (false, true, true),
+        (false, false, false),
+    ] {
+        let view = EtcdView {
+            running,
+            receives,
+            ..EtcdView::default()
+        };
+        assert_eq!(is_there(Some(&view)), there, "{view:?}");
+    }
+    assert!(!is_there(None));
+}
+
+#[test]
+fn a_report_that_was_begun_before_an_orders_end_tells_of_a_world_that_is_gone() {
+    let ended = Ended {
+        at_ms: 1_000,
+        report: 7,
+    };
+    for (reported_ms, sequence, after) in [
+        (998, 7, false),
+        (999, 6, false),
+        (999, 7, true),
+        (1_000, 6, false),
+        (1_000, 7, true),
+        (2_000, 6, false),
+        (2_000, 8, true),
+    ] {
+        let agent = AgentState {
+            reported_ms,
+            report: Some(std::sync::Arc::new(NodeReport {
+                sequence,
+                ..NodeReport::default()
+            })),
+            ..AgentState::default()
+        };
+        assert_eq!(ended.is_before(&agent), after, "{reported_ms} {sequence}");
+    }
+    assert!(!ended.is_before(&AgentState::default()));
+}

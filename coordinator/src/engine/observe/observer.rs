@@ -1,0 +1,213 @@
+//! Observes one cluster for its loop. The loop observes many times a second, so a record is decoded only once for each
+//! write.
+
+use super::etcd::Added;
+use super::facts;
+use super::pace::{self, FRESH_AT_REST_MS, FRESH_AT_WORK_MS};
+use super::sources::{Ended, Sources};
+use super::tracker::Tracker;
+use super::view::{StoredView, View};
+use crate::engine::shared::Shared;
+use crate::engine::shared::timers::Timers;
+use crate::engine::state::errors::stored;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::records::{FindingsRecord, OperationRecord, OrderRecord};
+use crate::store::{Entry, Held, Key, Kind};
+use quorate_planner::model::{NodeName, Running, StepKind, Trouble};
+use quorate_proto::v1::{OrderResult, Problem};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub struct Observer {
+    cluster: String,
+    operation: Option<Entry<OperationRecord>>,
+    pub orders: Held<OrderRecord>,
+    findings: Held<FindingsRecord>,
+    tracker: Tracker,
+    /// When the last order of each node ended.
+    ended: BTreeMap<String, Ended>,
+    /// When the last membership order of any node ended.
+    membership_ended_ms: u64,
+    /// When an order last wrote the cluster's Kubernetes objects.
+    objects_ended_ms: u64,
+    /// When the requests for serving certificates were last reviewed.
+    approved_ms: u64,
+    /// The nodes that have verified the rotation's target. They verify it again after a restart.
+    pub proven: BTreeSet<NodeName>,
+    /// The nodes on which this operation has restarted kube-proxy. A restart of the coordinator allows one more.
+    pub proxies: BTreeSet<NodeName>,
+}
+
+impl Observer {
+    pub fn new(cluster: &str) -> Self {
+        Observer {
+            cluster: cluster.to_owned(),
+            operation: None,
+            orders: Held::new(Kind::Order, &[cluster]),
+            findings: Held::new(Kind::Finding, &[cluster]),
+            tracker: Tracker::default(),
+            ended: BTreeMap::new(),
+            membership_ended_ms: 0,
+            objects_ended_ms: 0,
+            approved_ms: 0,
+            proven: BTreeSet::new(),
+            proxies: BTreeSet::new(),
+        }
+    }
+
+    /// Reads the cluster's records. Returns `None` if the cluster does not exist.
+    pub fn read(&mut self, shared: &Shared) -> Result<Option<StoredView>, Problem> {
+        let Some(cached) = shared.cached_cluster(&self.cluster)? else {
+            return Ok(None);
+        };
+        let operation = match &cached.record.operation {
+            Some(id) => self.operation(shared, id)?,
+            None => None,
+        };
+        Ok(Some(StoredView {
+            record: cached.record,
+            intent: cached.intent,
+            stored: cached.stored,
+            operation,
+            pending: self.orders.look(&shared.store).map_err(stored)?,
+            slot: shared.slot(&self.cluster)?,
+            now: shared.now(),
+        }))
+    }
+
+    fn operation(&mut self, shared: &Shared, id: &str) -> Result<Option<OperationRecord>, Problem> {
+        let key = Key::operation(id);
+        let newest = shared.store.revision_of(&key);
+        let held = self.operation.as_ref().filter(|it| it.value.id == id);
+        if newest.is_none() || newest != held.map(|it| it.revision) {
+            self.operation = shared.store.entry(&key).map_err(stored)?;
+        }
+        Ok(self.operation.as_ref().map(|it| it.value.clone()))
+    }
+
+    /// The findings of each node's last preflight check.
+    pub fn findings(
+        &mut self,
+        shared: &Shared,
+    ) -> Result<Arc<BTreeMap<String, Arc<FindingsRecord>>>, Problem> {
+        self.findings.look(&shared.store).map_err(stored)
+    }
+
+    /// Adds the agents' reports to the records. `unordered` are the steps that have started but have no order yet.
+    pub fn observe(
+        &mut self,
+        shared: &Shared,
+        durable: StoredView,
+        troubles: &[Trouble],
+        unordered: &[Running],
+    ) -> Result<View, Problem> {
+        let at_work = durable.at_work();
+        let agents = shared.agents_of(&durable.record);
+        // A removed node that returns has a new session with new report numbers, and no cluster is notified of that session.
+        self.ended.retain(|name, _| agents.contains_key(name));
+        let findings = self.findings(shared)?;
+        let is_apply = |it: &OperationRecord| it.kind == OperationKind::Apply;
+        let sources = Sources {
+            record: &durable.record,
+            intent: &durable.intent,
+            agents: &agents,
+            change: durable.slot.as_ref().map(|slot| slot.change.clone()),
+            troubles,
+            running: running(durable.pending.values(), unordered),
+            findings: &findings,
+            fresh_ms: if at_work {
+                FRESH_AT_WORK_MS
+            } else {
+                FRESH_AT_REST_MS
+            },
+            workers_fresh_ms: pace::fresh_ms(pace::worker_ms(&durable.intent, at_work)),
+            ended: &self.ended,
+            objects_ended_ms: self.objects_ended_ms,
+            approved_ms: self.approved_ms,
+            membership_ended_ms: self.membership_ended_ms,
+            proven: &self.proven,
+            proxies: &self.proxies,
+            verify: durable.operation.as_ref().is_some_and(is_apply),
+            started_ms: shared.started_ms,
+            storage: shared.storage.get(&self.cluster),
+            now: durable.now,
+        };
+        let facts = facts::facts(&sources, &mut self.tracker);
+        shared.timers.set(&self.cluster, Timers::of(&facts));
+        Ok(View {
+            durable,
+            agents,
+            facts,
+        })
+    }
+
+    /// A new session numbers its reports from the start, and all of them are newer than the node's last order.
+    pub fn session_started(&mut self, node: &str) {
+        if let Some(ended) = self.ended.get_mut(node) {
+            ended.report = 0;
+        }
+    }
+
+    /// Marks the reports from before the end of this order as outdated.
+    pub fn order_ended(&mut self, order: &OrderRecord, result: &OrderResult, ended: Ended) {
+        let step = order.step;
+        self.ended.insert(order.on.clone(), ended);
+        if step.properties().changes_membership {
+            self.membership_ended_ms = ended.at_ms;
+        }
+        if step == StepKind::ApproveServing {
+            self.approved_ms = ended.at_ms;
+        }
+        if step.properties().writes_endpoint_objects {
+            self.objects_ended_ms = ended.at_ms;
+        }
+        if step == StepKind::AddMember && result.member_id != 0 {
+            let (member, via) = (result.member_id, order.on.clone());
+            self.tracker.added = Some(Added { member, via, ended });
+        } else if matches!(step, StepKind::RemoveMember | StepKind::Recover) {
+            self.tracker.added = None;
+        }
+    }
+}
+
+/// Orders under way, and steps that are being set up and have no order of their own yet.
+pub fn running<'a>(
+    pending: impl IntoIterator<Item = &'a Arc<OrderRecord>>,
+    setting_up: &[Running],
+) -> Vec<Running> {
+    let orders = pending.into_iter().map(|pending| Running {
+        on: NodeName(pending.on.clone()),
+        kind: pending.step,
+        subject: NodeName(pending.subject.clone()),
+    });
+    orders.chain(setting_up.iter().cloned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::testing::World;
+    use crate::engine::tests::{apply, start};
+    use crate::store::Store;
+
+    #[tokio::test(start_paused = true)]
+    async fn who_has_left_is_heard_from_the_first_report_on_when_it_comes_back() {
+        let world = World::new(&["n1"]);
+        let engine = start(&world, &Arc::new(Store::in_memory()));
+        let file =
+            "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
+        apply(&engine, file.to_owned()).await.expect("applied");
+        let mut own = Observer::new("c");
+        let ended = Ended {
+            at_ms: 1,
+            report: 100,
+        };
+        for name in ["left", "n1"] {
+            own.ended.insert(name.to_owned(), ended);
+        }
+        let durable = own.read(&engine.shared).expect("store").expect("c");
+        own.observe(&engine.shared, durable, &[], &[])
+            .expect("store");
+        assert_eq!(own.ended.keys().collect::<Vec<_>>(), ["n1"]);
+    }
+}

@@ -1,0 +1,63 @@
+//! The operations that change a cluster, one module each.
+//!
+//! An operation's module implements [`Operation`] for its state, and uses the same file names for the same jobs:
+//!
+//! - `admit.rs` validates a request and stores the operation;
+//! - `describe.rs` shows the plan before the operator confirms it;
+//! - `advance.rs` updates the cluster's record after a round, and ends the operation.
+//!
+//! The planner decides the steps. `apply` has no state of its own: it is what the loop does when no other operation is active.
+
+pub mod admission;
+pub mod apply;
+pub mod drill;
+pub mod operation;
+pub mod orphan_removal;
+pub mod plan;
+pub mod recovery;
+pub mod refusals;
+pub mod removal;
+pub mod renewal;
+pub mod rotation;
+pub mod shutdown;
+
+use crate::engine::shared::Shared;
+use crate::engine::state::records::ClusterRecord;
+use admission::{Admission, Notify};
+use operation::Operation;
+use quorate_planner::model::ActiveOperation;
+use quorate_proto::v1::Problem;
+use std::sync::Arc;
+
+/// The one place that dispatches on the operation. The compiler reports a variant that is missing here.
+pub fn of(operation: &ActiveOperation) -> &dyn Operation {
+    match operation {
+        ActiveOperation::Drill(drill) => drill,
+        ActiveOperation::OrphanRemoval(removal) => removal,
+        ActiveOperation::Recovery(recovery) => recovery,
+        ActiveOperation::Removal(removal) => removal,
+        ActiveOperation::Renewal(renewal) => renewal,
+        ActiveOperation::Rotation(rotation) => rotation,
+        ActiveOperation::Shutdown(shutdown) => shutdown,
+    }
+}
+
+/// The cluster's active operation, if it has one.
+pub fn current(record: &ClusterRecord) -> Option<&dyn Operation> {
+    record.active.current().map(of)
+}
+
+/// The error for a request that has to wait for the cluster's active operation.
+pub fn conflict(record: &ClusterRecord) -> Option<Problem> {
+    current(record)?.conflict(record)
+}
+
+/// `notify` makes the cluster's loop pick up a new operation once it is stored.
+pub fn admission<'a>(shared: &'a Arc<Shared>, caller: &'a str, notify: Notify) -> Admission<'a> {
+    Admission {
+        shared,
+        caller,
+        conflict,
+        notify,
+    }
+}

@@ -1,0 +1,168 @@
+//! Checks that a cluster is free for a new operation, and stores the operation. The write fails if the cluster's record
+//! has changed since it was read.
+
+use super::refusals::{self, busy};
+use crate::engine::shared::Shared;
+use crate::engine::state::errors::stored;
+use crate::engine::state::history;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::records::{ClusterRecord, OperationRecord, OperationState, SlotRecord};
+use crate::store::{Entry, Key, Revision, StoreError, Transaction};
+use quorate_planner::model::ChangeKind;
+use quorate_proto::v1::{ApplyResponse, Problem};
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// Makes the named cluster's loop read its record again.
+pub type Notify = fn(&Arc<Shared>, &str);
+
+/// What an operation needs to admit one request.
+pub struct Admission<'a> {
+    pub shared: &'a Arc<Shared>,
+    /// The identity that the audit log records.
+    pub caller: &'a str,
+    /// Asks whichever operation is active, so that no operation has to know the others.
+    pub conflict: fn(&ClusterRecord) -> Option<Problem>,
+    pub notify: Notify,
+}
+
+impl Admission<'_> {
+    /// Returns the cluster's record if the cluster is bootstrapped and nothing is in progress in it.
+    pub fn idle(&self, name: &str) -> Result<Entry<ClusterRecord>, Problem> {
+        self.idle_except(name, "")
+    }
+
+    /// Like [`Self::idle`], but allows the join of `joiner`. A node that dies after its promotion holds the membership lock until it
+    /// returns or is removed.
+    pub fn idle_except(&self, name: &str, joiner: &str) -> Result<Entry<ClusterRecord>, Problem> {
+        let entry = self.shared.cluster_entry(name)?;
+        if let Some(problem) = (self.conflict)(&entry.value) {
+            return Err(problem);
+        }
+        if let Some(operation) = &entry.value.operation {
+            return Err(
+            busy(&entry.value, "an operation is under way").next(format!(
+                "quorate operation watch {operation}, then ask again; to give it up: quorate operation cancel {operation}"
+            )),
+        );
+        }
+        let joins =
+            |it: &SlotRecord| it.change.kind == ChangeKind::Join && it.change.node.0 == joiner;
+        if self.shared.slot(name)?.is_some_and(|slot| !joins(&slot)) {
+            return Err(busy(&entry.value, "a membership change is under way")
+                .next(format!("quorate status {name}, then ask again")));
+        }
+        if entry.value.founder.is_none() {
+            return Err(refusals::unformed(name));
+        }
+        Ok(entry)
+    }
+
+    /// `known`: the record's revision in the store; none if it is new. An older operation of the cluster is superseded.
+    pub async fn begin(
+        &self,
+        kind: OperationKind,
+        mut record: ClusterRecord,
+        known: Option<Revision>,
+        transaction: Transaction,
+    ) -> Result<ApplyResponse, Problem> {
+        let shared = self.shared;
+        let key = Key::cluster(&record.name);
+        let operation = new(shared, self.caller, kind, &record);
+        let mut transaction = match known {
+            None => transaction.absent(key.clone()),
+            Some(revision) => transaction.unchanged(key.clone(), revision),
+        };
+        let older = match record.operation.take() {
+            Some(id) => shared.operation(&id)?,
+            None => None,
+        };
+        let older = older.map(|it| {
+            let state = match it.cancelled_by {
+                Some(_) => OperationState::Cancelled,
+                None => OperationState::Superseded,
+            };
+            it.ended(state, operation.started_ms)
+        });
+        if let Some(older) = &older {
+            transaction = transaction.put(Key::operation(&older.id), older);
+        }
+
+        record.revision += 1;
+        record.operation = Some(operation.id.clone());
+        let detail = format!(
+            "{} revision {}: operation {}",
+            record.name, record.revision, operation.id
+        );
+        let transaction = transaction
+            .put(key, &record)
+            .put(Key::operation(&operation.id), &operation)
+            .audit(self.caller, &operation.kind.to_string(), detail);
+        // Also here, as an operation may end by being superseded.
+        let transaction = history::prune_operations(&shared.store, transaction)?;
+        let written = shared.store.submit(transaction).await.map_err(stored)?;
+        let (told, taken) = oneshot::channel();
+        let taking = after_commit(Arc::clone(shared), written, record, older, self.notify);
+        // Not in the call's own task: a caller that leaves does not take the commit back, and somebody has to start the loop.
+        shared.spawn(async move { drop(told.send(taking.await)) });
+        taken
+            .await
+            .unwrap_or_else(|_| Err(stored(StoreError::Closed)))?;
+        Ok(running(operation.id))
+    }
+}
+
+/// The response that points to an operation that is already running.
+pub fn running(operation: String) -> ApplyResponse {
+    ApplyResponse {
+        operation,
+        nothing_to_do: false,
+    }
+}
+
+pub fn nothing_to_do() -> ApplyResponse {
+    ApplyResponse {
+        operation: String::new(),
+        nothing_to_do: true,
+    }
+}
+
+async fn after_commit(
+    shared: Arc<Shared>,
+    written: impl Future<Output = Result<Revision, StoreError>>,
+    record: ClusterRecord,
+    older: Option<OperationRecord>,
+    notify: Notify,
+) -> Result<(), Problem> {
+    let revision = written.await.map_err(stored)?;
+    let record = shared.cache.know(record, revision).record;
+    if let Some(older) = older {
+        shared.operation_events.end(&older.id);
+    }
+    notify(&shared, &record.name);
+    Ok(())
+}
+
+fn new(
+    shared: &Shared,
+    caller: &str,
+    kind: OperationKind,
+    record: &ClusterRecord,
+) -> OperationRecord {
+    OperationRecord {
+        id: shared.new_id().to_string().to_ascii_lowercase(),
+        cluster: record.name.clone(),
+        kind,
+        state: OperationState::Running,
+        ordered_by: caller.to_owned(),
+        started_ms: shared.now_ms(),
+        finished_ms: 0,
+        problem: None,
+        troubles: Vec::new(),
+        rejected_calls: 0,
+        membership_held_ms: 0,
+        measured: None,
+        cancelled_by: None,
+        pending_settings: Vec::new(),
+    }
+}

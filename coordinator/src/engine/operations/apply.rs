@@ -1,0 +1,7 @@
+//! `quorate plan` and `quorate apply`: makes a cluster file the desired state.
+
+pub mod admit;
+pub mod advance;
+pub mod architectures;
+pub mod describe;
+pub mod resolve;

@@ -1,0 +1,125 @@
+//! Stores a cluster file as the desired state, unless the cluster has changed since the plan was made.
+
+use super::resolve::{self, Proposal};
+use crate::engine::operations::admission::{self, Admission};
+use crate::engine::operations::refusals::{combine, ensure_none};
+use crate::engine::state::errors::stored;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::records::ClusterRecord;
+use crate::spec::storage::{Check, Storage};
+use crate::store::{Key, Prefix, Transaction};
+use quorate_planner::model::{Balancing, Outcome};
+use quorate_planner::round;
+use quorate_proto::v1::{ApplyRequest, ApplyResponse, Problem};
+
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: ApplyRequest,
+) -> Result<ApplyResponse, Problem> {
+    let plan = request.plan.unwrap_or_default();
+    let proposal = match resolve::consider(admission, &plan)? {
+        Ok(proposal) => proposal,
+        Err(problems) => return Err(combine(problems)),
+    };
+    ensure_none(proposal.refusals.clone())?;
+    let entry = admission
+        .shared
+        .store
+        .entry::<ClusterRecord>(&Key::cluster(&proposal.record.name))
+        .map_err(stored)?;
+    let wanted = proposal.record.spec.storage.as_ref();
+    let before = entry.as_ref().and_then(|it| it.value.spec.storage.as_ref());
+    if let Some(problem) = denied(admission.caller, before, wanted) {
+        return Err(problem);
+    }
+    let revision = entry.as_ref().map_or(0, |e| e.value.revision);
+    if proposal.unchanged {
+        let under_way = entry.as_ref().map(|e| admission.shared.goes_on(&e.value));
+        if let Some(operation) = under_way.transpose()?.flatten() {
+            return Ok(admission::running(operation));
+        }
+        let outcome = round::next(&proposal.facts, &proposal.intent, proposal.now).outcome;
+        if outcome == Outcome::Settled && !proposal.record.unproven {
+            return Ok(admission::nothing_to_do());
+        }
+    }
+    if request.expected_revision != revision {
+        return Err(Problem::new(
+            "refused-conflict",
+            format!(
+                "the cluster is at revision {revision}, the plan was made at {}",
+                request.expected_revision
+            ),
+        )
+        .at(proposal.record.name)
+        .because("somebody else applied a file meanwhile")
+        .next("quorate plan -f FILE, look at it, and apply again"));
+    }
+    start(admission, proposal, entry.map(|e| e.revision)).await
+}
+
+async fn start(
+    admission: &Admission<'_>,
+    proposal: Proposal,
+    known: Option<crate::store::Revision>,
+) -> Result<ApplyResponse, Problem> {
+    // What earlier tries found is looked at anew.
+    let findings = Prefix::under(crate::store::Kind::Finding, &[&proposal.record.name]);
+    let kind = OperationKind::Apply;
+    let transaction = Transaction::new().delete_all(findings);
+    let mut record = proposal.record;
+    // An operation without a conflict is superseded.
+    record.active.clear();
+    record.unproven = proposal.intent.balancing == Balancing::External;
+    admission.begin(kind, record, known, transaction).await
+}
+
+/// The command is root's on a control plane: only an admin may set it, or let it go on in a file that changes it.
+pub fn denied(caller: &str, before: Option<&Storage>, wanted: Option<&Storage>) -> Option<Problem> {
+    let commands = |it: Option<&Storage>| match it.map(|it| &it.check) {
+        Some(Check::Command(words)) => Some(words.clone()),
+        Some(Check::RookCeph(_)) | None => None,
+    };
+    let (before, wanted) = (commands(before), commands(wanted));
+    let admin = caller.starts_with("admin/");
+    (wanted.is_some() && wanted != before && !admin).then(|| {
+        Problem::new(
+            "denied-storage-command",
+            "only an admin may set the command that asks storage",
+        )
+        .at("cluster file, storage.check.command")
+        .because("it runs as root on control planes")
+        .next("let an admin apply the file once")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_admin_sets_the_command() {
+        let command = |word: &str| Storage {
+            check: Check::Command(vec![word.to_owned()]),
+            seconds: 30,
+        };
+        let rook = Storage {
+            check: Check::RookCeph("rook-ceph".into()),
+            seconds: 30,
+        };
+        let (a, b) = (command("/a"), command("/b"));
+        for (caller, before, wanted, denies) in [
+            ("admin/eve", None, Some(&a), false),
+            ("operator/bob", None, Some(&a), true),
+            ("operator/bob", Some(&a), Some(&a), false),
+            ("operator/bob", Some(&a), Some(&b), true),
+            ("operator/bob", Some(&rook), Some(&a), true),
+            ("operator/bob", Some(&a), None, false),
+            ("operator/bob", None, Some(&rook), false),
+            ("operator/admin/", None, Some(&a), true),
+        ] {
+            let problem = denied(caller, before, wanted);
+            assert_eq!(problem.is_some(), denies, "{caller} {before:?} {wanted:?}");
+        }
+    }
+}

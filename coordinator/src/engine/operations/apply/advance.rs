@@ -1,0 +1,25 @@
+//! Ends an apply.
+
+use crate::engine::execute::completion;
+use crate::engine::execute::context::Context;
+use crate::engine::observe::components;
+use crate::engine::observe::view::View;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::pending_settings;
+use crate::engine::state::records::{ClusterRecord, OperationState};
+use quorate_proto::v1::Problem;
+
+/// Ends the running operation because the cluster matches its desired state.
+pub async fn settled(cx: &mut Context, view: &View) -> Result<(), Problem> {
+    let Some(mut operation) = completion::ended(cx, view, OperationState::Done) else {
+        return Ok(());
+    };
+    let mut record = ClusterRecord::clone(&view.record);
+    // A replacement and a recovery end here too, once their new members have joined.
+    if operation.kind == OperationKind::Apply {
+        record.unproven = false;
+        let lines = components::lines(&record, &view.agents, view.now);
+        operation.pending_settings = pending_settings::abridged(&record, &view.facts, &lines);
+    }
+    completion::store(cx, view, record, operation).await
+}

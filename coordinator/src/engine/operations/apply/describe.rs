@@ -1,0 +1,124 @@
+//! The output of `quorate plan`: the predicted steps, and their effect on the quorum and the zones.
+
+use super::architectures;
+use super::resolve::{Proposal, consider};
+use crate::engine::observe::components;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::plan;
+use crate::engine::state::pending_settings;
+use crate::spec::Spec;
+use quorate_planner::model::{Facts, NodeName, Outcome};
+use quorate_planner::safety::quorum;
+use quorate_planner::{health, round};
+use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, ZoneEffect};
+use std::collections::BTreeMap;
+
+pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResponse, Problem> {
+    let shared = admission.shared;
+    let proposal = match consider(admission, request)? {
+        Ok(proposal) => proposal,
+        Err(refusals) => {
+            return Ok(PlanResponse {
+                refusals,
+                ..PlanResponse::default()
+            });
+        }
+    };
+    let Proposal {
+        record,
+        facts,
+        intent,
+        now,
+        refusals,
+        ..
+    } = &proposal;
+    let mut warnings = warnings(&record.spec, facts);
+    warnings.extend_from_slice(&proposal.warnings);
+    let lines = components::lines(record, &shared.agents_of(record), *now);
+    let pending_settings = pending_settings::of(record, facts, &lines);
+    warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
+    let down = components::down(&lines);
+    warnings.extend(down.iter().map(|it| format!("the cluster waits for {it}")));
+    warnings.extend(architectures::warnings(
+        &*shared.artifacts,
+        &record.spec,
+        |node| {
+            let name = &node.config.name;
+            let known = intent.node(&NodeName(name.clone()))?;
+            let agent = shared.agents.get(name)?;
+            (!health::joined(facts, known)).then(|| agent.architecture().to_owned())
+        },
+    ));
+    let outcome = round::next(facts, intent, *now).outcome;
+    // The prediction would wait forever for a step that is running, so that step is planned as if it had not started.
+    let idle = Facts {
+        running: Default::default(),
+        ..facts.clone()
+    };
+    let (stages, quorum) = plan::predict(record, &idle, intent, *now);
+    let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.unproven;
+    Ok(PlanResponse {
+        cluster: record.name.clone(),
+        revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),
+        stages,
+        warnings,
+        refusals: refusals.clone(),
+        quorum,
+        zones: zone_effects(&record.spec),
+        nothing_to_do: no_work && pending_settings.is_empty(),
+        only_pending_settings: no_work && !pending_settings.is_empty(),
+        pending_settings,
+    })
+}
+
+fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
+    let voters = spec.members().count();
+    let mut warnings = Vec::new();
+    if voters.is_multiple_of(2) {
+        let (even, odd) = (
+            quorum::tolerance(voters, voters),
+            quorum::tolerance(voters - 1, voters - 1),
+        );
+        warnings.push(format!(
+            "an even number of voters: {voters} tolerate {even}, and {} tolerate {odd} with one machine less that can fail; use {} or {}",
+            voters - 1,
+            voters - 1,
+            voters + 1
+        ));
+    }
+    if voters == 1 {
+        warnings.push("one voter tolerates no failure; three tolerate one".into());
+    }
+    if spec.is_kubeadm() && spec.manifests.is_empty() && facts.founder.is_none() {
+        warnings.push("no add-on is named: nodes become ready only once somebody has applied a pod network (kubernetes.addons)".into());
+    }
+    for node in &spec.nodes {
+        let seen = facts.node(&NodeName(node.config.name.clone()));
+        if seen.enrolled && !seen.connected {
+            warnings.push(format!("{} is not connected now", node.config.name));
+        }
+    }
+    for zone in zone_effects(spec).iter().filter(|zone| !zone.quorum_kept) {
+        warnings.push(format!(
+            "the loss of zone {} would leave {} of {voters} voters: no quorum",
+            zone.zone, zone.voters_left
+        ));
+    }
+    warnings
+}
+
+pub fn zone_effects(spec: &Spec) -> Vec<ZoneEffect> {
+    let voters = spec.members().count();
+    let mut lost: BTreeMap<&str, usize> = BTreeMap::new();
+    for node in spec.members().filter(|node| !node.config.zone.is_empty()) {
+        *lost.entry(&node.config.zone).or_default() += 1;
+    }
+    lost.into_iter()
+        .map(|(zone, lost)| ZoneEffect {
+            zone: zone.to_owned(),
+            voters_lost: lost as u32,
+            voters_left: (voters - lost) as u32,
+            quorum_kept: quorum::tolerance(voters, voters - lost) >= 0,
+        })
+        .collect()
+}

@@ -1,0 +1,186 @@
+//! Resolves a cluster file and compares it with the cluster's current desired state.
+
+use crate::engine::observe::current::current_facts;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::refusals::taken_nodes;
+use crate::engine::shared::Shared;
+use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{desired, images, pending_settings};
+use crate::spec::resolve::{self, Examined};
+use crate::spec::{Spec, compare};
+use quorate_planner::model::{Facts, Intent, NodeName, Time};
+use quorate_planner::safety::quorum;
+use quorate_proto::v1::*;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A file, resolved and compared with what is in force.
+pub struct Proposal {
+    pub record: ClusterRecord,
+    /// The same wish is in force already.
+    pub unchanged: bool,
+    pub facts: Facts,
+    pub intent: Intent,
+    pub now: Time,
+    pub refusals: Vec<Problem>,
+    /// About the file itself.
+    pub warnings: Vec<String>,
+}
+
+pub fn consider(
+    admission: &Admission<'_>,
+    request: &PlanRequest,
+) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
+    let shared = admission.shared;
+    let attachments: BTreeMap<String, String> = request.attachments.clone().into_iter().collect();
+    // Read only if a node has no address in the file.
+    let stored = LazyCell::new(|| stored_addresses(shared, &request.file));
+    let known = |name: &str| default_address(shared, &stored, name);
+    let Examined {
+        spec,
+        mistakes,
+        mut warnings,
+        documents_as_written,
+    } = match resolve::examine(&request.file, &attachments, &known) {
+        Ok(examined) => examined,
+        Err(problems) => return Ok(Err(problems)),
+    };
+    let existing = shared.cluster(&spec.cluster.name)?;
+    // A running cluster stays manageable with the documents that an earlier release accepted for it.
+    let accepted = existing.as_ref().is_some_and(|old| {
+        let same = [&documents_as_written, &spec.cluster.kubeadm_documents];
+        old.founder.is_some() && same.contains(&&old.spec.cluster.kubeadm_documents)
+    });
+    if !mistakes.is_empty() && !accepted {
+        return Ok(Err(mistakes));
+    }
+    let tolerated = mistakes.iter();
+    warnings.extend(tolerated.map(|it| format!("{} ({}); {}", it.what, it.r#where, it.next)));
+    if let Some(old) = &existing
+        && let Some(busy) = (admission.conflict)(old)
+    {
+        let lasting = afterwards(old, &spec);
+        return Ok(Err([vec![busy], lasting].concat()));
+    }
+    // Before anything was formed the file may be corrected in every way.
+    let formed = existing.as_ref().filter(|old| old.founder.is_some());
+    let mut refusals = formed
+        .map(|old| compare::refusals(&old.spec, &spec))
+        .unwrap_or_default();
+    let images = images::digest(&spec, &*shared.artifacts);
+    let unchanged = existing.as_ref().is_some_and(|old| {
+        let mut stored = old.spec.clone();
+        if stored.cluster.kubeadm_documents == documents_as_written {
+            stored.cluster.kubeadm_documents = spec.cluster.kubeadm_documents.clone();
+        }
+        stored == spec && old.images == images
+    });
+    let known_nodes: BTreeSet<String> = existing
+        .iter()
+        .flat_map(|old| old.spec.nodes.iter().map(|node| node.config.name.clone()))
+        .collect();
+    refusals.extend(taken_nodes(shared, &spec));
+    let mut record = match existing.clone() {
+        Some(old) => ClusterRecord {
+            spec,
+            uploaded_documents: (old.uploaded_documents)
+                .or(Some(old.spec.cluster.kubeadm_documents)),
+            ..old
+        },
+        None => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
+    };
+    record.images = images;
+    let intent = desired::intent(&record);
+    let now = shared.now();
+    let facts = current_facts(shared, &record, &intent, now)?;
+    refusals.extend(unreachable(&facts, &record.spec, &known_nodes));
+    if let Some(old) = &existing {
+        record.in_effect = pending_settings::after_apply(old, &record.spec, &record.images, &facts);
+    }
+    Ok(Ok(Proposal {
+        record,
+        unchanged,
+        facts,
+        intent,
+        now,
+        refusals,
+        warnings,
+    }))
+}
+
+/// The address of a node for which the file names none. A node of a formed cluster keeps the one that it has, even if its agent lists
+/// another one first by now.
+fn default_address(
+    shared: &Shared,
+    stored: &BTreeMap<String, String>,
+    node: &str,
+) -> Option<String> {
+    let report = shared.agents.get(node).and_then(|agent| agent.report);
+    let host = report.as_ref().and_then(|report| report.host.as_ref());
+    let reported = host.map_or(&[][..], |host| &host.addresses);
+    let kept = stored.get(node);
+    let kept = kept.filter(|it| reported.is_empty() || reported.contains(it));
+    kept.or(reported.first()).cloned()
+}
+
+/// The addresses of the nodes of the formed cluster that `file` describes.
+fn stored_addresses(shared: &Shared, file: &str) -> BTreeMap<String, String> {
+    let name = crate::spec::file::parse(file).ok().map(|it| it.name);
+    let record = name.and_then(|name| shared.cluster(&name).ok().flatten());
+    let formed = record.iter().filter(|it| it.founder.is_some());
+    let nodes = formed.flat_map(|it| it.spec.nodes.iter().map(|node| &node.config));
+    nodes
+        .map(|it| (it.name.clone(), it.address.clone()))
+        .collect()
+}
+
+/// New nodes must be there when they are ordered to join: a voter that cannot come up would cost the tolerance it should bring.
+fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Problem> {
+    let voters = spec.members().count();
+    let mut problems = Vec::new();
+    for node in spec
+        .nodes
+        .iter()
+        .filter(|node| !known.contains(&node.config.name))
+    {
+        let name = &node.config.name;
+        let seen = facts.node(&NodeName(name.clone()));
+        if seen.connected {
+            continue;
+        }
+        let what = if seen.enrolled {
+            "its agent is not connected"
+        } else {
+            "it is not enrolled"
+        };
+        let mut problem = Problem::new(
+            "refused-unreachable",
+            format!("{name} cannot be reached: {what}"),
+        )
+        .at(name.clone());
+        if node.config.member {
+            problem = problem.because(format!(
+                "of {voters} voters {} must be healthy; a voter that never comes up only takes tolerance away",
+                quorum::quorum(voters)
+            ));
+        }
+        problems.push(problem.next(if seen.enrolled {
+            format!("on {name}: systemctl status quorate-agent")
+        } else {
+            format!("quorate token create --node {name}, and run the line that it prints on {name}")
+        }));
+    }
+    problems
+}
+
+/// What will be wrong with a new file after the rotation or renewal under way, too: nobody is to wait for its end to hear that.
+pub fn afterwards(record: &ClusterRecord, file: &Spec) -> Vec<Problem> {
+    let mut spec = record.spec.clone();
+    match record.active.rotation() {
+        Some(rotation) => spec.cluster.endpoint = Some(desired::endpoint(&rotation.target)),
+        None if record.active.renewal().is_some() => {}
+        // A node that leaves is still in the record.
+        None => return Vec::new(),
+    }
+    compare::refusals(&spec, file)
+}

@@ -1,0 +1,41 @@
+//! `quorate member remove`: removes an etcd member that belongs to no node of the cluster file.
+
+pub mod admit;
+pub mod describe;
+#[cfg(test)]
+mod tests;
+
+use super::operation::{CancelRefusal, Effect, OnFailure, Operation, finish_if_complete};
+use crate::engine::execute::context::Context;
+use crate::engine::observe::view::View;
+use crate::engine::state::records::ClusterRecord;
+use quorate_planner::model::{Decision, Stray};
+use quorate_proto::v1::Problem;
+
+#[tonic::async_trait]
+impl Operation for Stray {
+    fn conflict(&self, _record: &ClusterRecord) -> Option<Problem> {
+        None
+    }
+
+    fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
+        None
+    }
+
+    fn has_progress_deadline(&self) -> bool {
+        true
+    }
+
+    fn on_failure(&self, _view: &View) -> OnFailure {
+        OnFailure::Discard
+    }
+
+    async fn advance(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        decision: &Decision,
+    ) -> Result<Effect, Problem> {
+        finish_if_complete(cx, view, decision).await
+    }
+}

@@ -1,0 +1,119 @@
+//! Validates a request to remove an orphaned etcd member, and starts the removal.
+
+use crate::engine::observe::current::current_facts;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::refusals::{QUORUM, ensure_none};
+use crate::engine::state::desired;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::records::ClusterRecord;
+use crate::store::{Entry, Transaction};
+use quorate_planner::model::{ActiveOperation, Facts, Intent, Member, MemberList, Stray, Time};
+use quorate_planner::safety;
+use quorate_planner::safety::quorum;
+use quorate_proto::v1::{ApplyResponse, Problem, RemovalRequest};
+
+struct Proposal {
+    pub entry: Entry<ClusterRecord>,
+    pub wish: ClusterRecord,
+    pub intent: Intent,
+    pub facts: Facts,
+    pub now: Time,
+    pub refusals: Vec<Problem>,
+}
+
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: &RemovalRequest,
+) -> Result<ApplyResponse, Problem> {
+    let proposal = consider(admission, request)?;
+    ensure_none(proposal.refusals)?;
+    let kind = OperationKind::MemberRemove;
+    let known = Some(proposal.entry.revision);
+    admission
+        .begin(kind, proposal.wish, known, Transaction::new())
+        .await
+}
+
+pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
+    let entry = admission.idle(&request.cluster)?;
+    let now = admission.shared.now();
+    let mut wish = entry.value.clone();
+    let facts = current_facts(admission.shared, &wish, &desired::intent(&wish), now)?;
+    let members = match &facts.etcd.list {
+        MemberList::Known(members) => members,
+        MemberList::Unknown | MemberList::Conflict(_) => return Err(undecided(&wish)),
+    };
+    let member = members.iter().find(|it| it.id == request.member);
+    let member = member.ok_or_else(|| no_member(&wish, request.member))?;
+    wish.active.set(ActiveOperation::OrphanRemoval(Stray {
+        member: member.id,
+        peer_url: member.peer_url.clone(),
+    }));
+    let intent = desired::intent(&wish);
+    let refusals = refusals(&wish, &intent, members, member);
+    Ok(Proposal {
+        refusals,
+        entry,
+        wish,
+        intent,
+        facts,
+        now,
+    })
+}
+
+fn undecided(record: &ClusterRecord) -> Problem {
+    Problem::new(
+        QUORUM,
+        "no etcd member gives a list that a majority agrees on",
+    )
+    .at(record.name.clone())
+    .because("without a majority etcd takes no change of its members")
+    .next(format!(
+        "bring members back: quorate status {}",
+        record.name
+    ))
+}
+
+fn no_member(record: &ClusterRecord, member: u64) -> Problem {
+    Problem::new(
+        "not-found-member",
+        format!("{} has no etcd member {member:x}", record.name),
+    )
+    .next(format!("quorate status {} -o wide lists them", record.name))
+}
+
+fn refusals(
+    record: &ClusterRecord,
+    intent: &Intent,
+    members: &[Member],
+    member: &Member,
+) -> Vec<Problem> {
+    if let Some(node) = intent.by_peer_url(&member.peer_url) {
+        let what = format!("the member {:x} is that of {}", member.id, node.name);
+        return vec![
+            Problem::new("refused-of-node", what)
+                .at(node.name.0.clone())
+                .next(format!("quorate node remove {}", node.name)),
+        ];
+    }
+    let voters = members.iter().filter(|it| !it.learner).count();
+    let healthy = safety::able_others(members, member.id);
+    if member.learner || quorum::can_remove(voters, healthy) {
+        return Vec::new();
+    }
+    let stay = voters.saturating_sub(1);
+    vec![
+        Problem::new(
+            QUORUM,
+            format!(
+                "without it {healthy} of {stay} voters would be healthy; {} are needed",
+                quorum::quorum(stay)
+            ),
+        )
+        .at(member.peer_url.clone())
+        .next(format!(
+            "bring the others up first: quorate status {}",
+            record.name
+        )),
+    ]
+}

@@ -1,0 +1,33 @@
+//! The plan for removing an orphaned etcd member.
+
+use super::admit::consider;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::plan;
+use quorate_proto::v1::{PlanRemovalResponse, RemovalRequest};
+
+pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalResponse {
+    let node = format!("the etcd member {:x}", request.member);
+    let proposal = match consider(admission, request) {
+        Ok(proposal) => proposal,
+        Err(problem) => {
+            return PlanRemovalResponse {
+                node,
+                refusals: vec![problem],
+                ..PlanRemovalResponse::default()
+            };
+        }
+    };
+    let mut answer = PlanRemovalResponse {
+        cluster: proposal.wish.name.clone(),
+        node,
+        member: request.member,
+        revision: proposal.entry.value.revision,
+        refusals: proposal.refusals.clone(),
+        ..PlanRemovalResponse::default()
+    };
+    if answer.refusals.is_empty() {
+        let (facts, intent) = (&proposal.facts, &proposal.intent);
+        (answer.stages, answer.quorum) = plan::predict(&proposal.wish, facts, intent, proposal.now);
+    }
+    answer
+}

@@ -1,0 +1,238 @@
+//! Members and Node objects of nobody in a small world, in virtual time.
+
+use crate::engine::api::EngineApi;
+use crate::engine::api::service::Engine;
+use crate::engine::testing::World;
+use crate::engine::tests::{apply, end, start, voters};
+use crate::store::Store;
+use quorate_planner::membership::orphans::AFTER_MS;
+use quorate_planner::model::ChangeKind;
+use quorate_proto::limits::REPORT_AT_REST_MS;
+use quorate_proto::v1::{
+    CheckRequest, ClusterStatus, EtcdMember, KubeNode, OperationInfo, Problem, RemovalRequest,
+    StatusRequest,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+const WHO: &str = "admin/test";
+/// With something new in it.
+const FILE: &str = "name: c\ndistribution: etcd\nsnapshots: {every: never}\nnodes:\n\
+    - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
+    - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
+    - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
+const STRAY: u64 = 0x99;
+const URL: &str = "https://10.0.0.77:2380";
+
+/// When what is old enough has been looked at, and its removal has ended.
+fn late() -> Duration {
+    Duration::from_millis(AFTER_MS) + Duration::from_millis(u64::from(3 * REPORT_AT_REST_MS))
+}
+
+async fn formed(distribution: &str, role: &str) -> (Arc<World>, Arc<Store>, Arc<Engine>) {
+    let world = World::new(&["n1", "n2", "n3"]);
+    world.state().kubernetes = distribution.starts_with("kubeadm");
+    let store = Arc::new(Store::in_memory());
+    let engine = start(&world, &store);
+    let mut text = format!("name: c\ndistribution: {distribution}\nnodes:\n");
+    for n in 1..=3 {
+        text += &format!("  - {{name: n{n}, address: 10.0.0.{n}, roles: [{role}]}}\n");
+    }
+    let (operation, _) = apply(&engine, text).await.expect("applied");
+    let record = end(&engine, &operation).await;
+    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    (world, store, engine)
+}
+
+fn add(world: &World, name: &str, learner: bool) {
+    world.state().members.push(EtcdMember {
+        id: STRAY,
+        name: name.to_owned(),
+        peer_urls: vec![URL.to_owned()],
+        learner,
+        ..EtcdMember::default()
+    });
+}
+
+fn listed(world: &World) -> bool {
+    world.state().members.iter().any(|it| it.id == STRAY)
+}
+
+async fn status(engine: &Engine) -> ClusterStatus {
+    let status = engine.status(WHO, StatusRequest::default()).await;
+    status.expect("status").clusters.remove(0)
+}
+
+async fn orphans(engine: &Engine) -> Vec<Problem> {
+    status(engine).await.orphans
+}
+
+fn removal() -> RemovalRequest {
+    RemovalRequest {
+        member: STRAY,
+        cluster: "c".into(),
+        ..RemovalRequest::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_never_started_goes_by_itself() {
+    for learner in [true, false] {
+        let (world, _store, engine) = formed("etcd", "etcd").await;
+        add(&world, "", learner);
+        tokio::time::sleep(Duration::from_millis(AFTER_MS / 2)).await;
+        assert!(listed(&world), "somebody may be about to start it");
+        let shown = orphans(&engine).await;
+        assert_eq!(shown[0].r#where, URL, "{shown:?}");
+        assert!(shown[0].next.contains("removed after 5 min"), "{shown:?}");
+        tokio::time::sleep(late()).await;
+        assert!(!listed(&world), "learner: {learner}");
+        assert_eq!(orphans(&engine).await, []);
+        assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+        assert_eq!(status(&engine).await.health, "healthy");
+        let slot = engine.shared.slot("c").expect("store");
+        assert!(slot.is_none(), "{slot:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_has_started_is_shown_and_goes_on_the_operators_word() {
+    for learner in [true, false] {
+        let (world, _store, engine) = formed("etcd", "etcd").await;
+        add(&world, "stranger", learner);
+        tokio::time::sleep(late()).await;
+        assert!(listed(&world), "it has data");
+        let command = "quorate member remove 99 --cluster c";
+        let shown = orphans(&engine).await;
+        assert!(shown[0].next.contains(command), "{shown:?}");
+        let check = engine.check(WHO, CheckRequest::default()).await;
+        let lines = check.expect("check").lines.into_iter();
+        let findings = lines.filter_map(|line| line.finding?.problem);
+        assert!(
+            findings.into_iter().any(|it| it.next.contains(command)),
+            "check tells it too"
+        );
+
+        let plan = engine.plan_removal(WHO, removal()).await.expect("plan");
+        assert_eq!(plan.refusals, []);
+        let begun = engine.remove_node(WHO, removal()).await.expect("begun");
+        let record = end(&engine, &begun.operation).await;
+        assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+        assert!(!listed(&world));
+        assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+        let record = engine.shared.cluster("c").expect("store").expect("cluster");
+        assert_eq!(record.active.orphan_removal(), None);
+    }
+}
+
+/// Somebody added it between a joiner's turn and its addition.
+#[tokio::test(start_paused = true)]
+async fn a_joiner_makes_way_for_its_removal_and_is_told_to_wait() {
+    let (world, _store, engine) = formed("etcd", "etcd").await;
+    world.enroll("n4", "n4");
+    world.state().refused.insert("add-member");
+    let text = format!("{FILE}- {{name: n4, address: 10.0.0.4, roles: [etcd]}}\n");
+    let (operation, _) = apply(&engine, text).await.expect("applied");
+    let (to, mut told) = mpsc::channel(1);
+    let watch = engine.shared.operation_events.watch(&operation, false);
+    tokio::spawn(watch.tell(OperationInfo::default(), to));
+    let joins = || {
+        let slot = engine.shared.slot("c").expect("store");
+        slot.is_some_and(|it| it.change.kind == ChangeKind::Join)
+    };
+    while !joins() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    add(&world, "", true);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    world.state().refused.clear();
+    let record = end(&engine, &operation).await;
+    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    assert_eq!(voters(&world), ["n1", "n2", "n3", "n4"]);
+    let mut lines = Vec::new();
+    while let Some(event) = told.recv().await {
+        let event = event.expect("an event");
+        lines.push(format!("{} {}", event.line_node, event.line));
+    }
+    let released = "n4 waits for its turn again; the membership lock was released: ";
+    let waits = lines.iter().any(|it| it.starts_with(released));
+    assert!(waits, "{lines:?}");
+}
+
+/// While it cannot be carried out, the operator may go on with something else.
+#[tokio::test(start_paused = true)]
+async fn the_word_ends_with_the_next_operation() {
+    let (world, _store, engine) = formed("etcd", "etcd").await;
+    add(&world, "stranger", false);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    world.state().refused.insert("remove-member");
+    let begun = engine.remove_node(WHO, removal()).await.expect("begun");
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let record = engine.shared.operation(&begun.operation).expect("store");
+    assert_eq!(record.expect("operation").state.word(), "running");
+    world.state().refused.clear();
+    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
+    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    let record = engine.shared.cluster("c").expect("store").expect("cluster");
+    assert_eq!(record.active.orphan_removal(), None);
+    assert!(listed(&world), "it is not to go any more");
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_no_orphan_or_is_needed_is_refused() {
+    let (world, _store, engine) = formed("etcd", "etcd").await;
+    add(&world, "stranger", false);
+    let refused = async |request: RemovalRequest| {
+        let plan = engine.plan_removal(WHO, request.clone()).await;
+        let shown = plan.expect("a plan").refusals;
+        let problem = engine.remove_node(WHO, request).await.expect_err("refused");
+        assert_eq!(shown[0].code, problem.code);
+        problem.code
+    };
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let member = |member| RemovalRequest {
+        member,
+        ..removal()
+    };
+    assert_eq!(refused(member(1)).await, "refused-of-node");
+    assert_eq!(refused(member(0x98)).await, "not-found-member");
+    // Of the three that would stay one does not answer: two do, which is enough; then one.
+    let off = |node: &str| world.state().nodes.get_mut(node).expect("node").alive = false;
+    off("n3");
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    // Four voters, two of which answer: nobody decides anything.
+    assert_eq!(refused(removal()).await, "refused-quorum-loss");
+    assert!(listed(&world));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_object_goes_by_itself_if_no_kubelet_ever_wrote_it() {
+    let (world, _store, engine) = formed("kubeadm\nversion: v1.33.13", "control-plane").await;
+    let object = |name: &str, version: &str, ready| KubeNode {
+        name: name.to_owned(),
+        kubelet_version: version.to_owned(),
+        ready,
+        ..KubeNode::default()
+    };
+    world.state().objects = vec![
+        object("blank", "", false),
+        object("silent", "v1.33.13", false),
+        object("joined", "v1.33.13", true),
+    ];
+    tokio::time::sleep(Duration::from_millis(AFTER_MS / 2)).await;
+    let next = |shown: &[Problem], name: &str| {
+        let of_it = shown.iter().find(|it| it.r#where == name);
+        of_it.map(|it| it.next.clone()).unwrap_or_default()
+    };
+    let shown = orphans(&engine).await;
+    assert!(next(&shown, "blank").contains("deleted after 5 min"));
+    assert!(next(&shown, "silent").contains("kubectl delete node silent"));
+    assert!(next(&shown, "joined").contains("kubectl drain joined"));
+    tokio::time::sleep(late()).await;
+    let left: Vec<String> = (world.state().objects.iter())
+        .map(|it| it.name.clone())
+        .collect();
+    assert_eq!(left, ["silent", "joined"]);
+    assert_eq!(orphans(&engine).await.len(), 2);
+}

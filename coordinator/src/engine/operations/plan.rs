@@ -1,0 +1,131 @@
+//! Converts the stages that the planner predicts into the plan that an operator sees.
+
+use crate::engine::state::desired;
+use crate::engine::state::records::ClusterRecord;
+use quorate_planner::model::{Facts, Intent, MembershipStep, SideStep, Time};
+use quorate_planner::predict;
+use quorate_planner::predict::Stage;
+use quorate_proto::v1::*;
+
+/// Predicts the stages that lead to the desired state, and the quorum after each membership change.
+pub fn predict(
+    record: &ClusterRecord,
+    facts: &Facts,
+    intent: &Intent,
+    now: Time,
+) -> (Vec<PlanStage>, Vec<QuorumEffect>) {
+    let stages = predict::unroll(facts, intent, now);
+    let shown = stages.iter().map(|stage| wire_stage(stage, record));
+    (shown.collect(), quorum_effects(facts.voters(), &stages))
+}
+
+fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {
+    let mut effects = Vec::new();
+    if before > 0 {
+        effects.push(quorum_effect("now".into(), before));
+    }
+    for stage in stages {
+        if let (Some(voters), Some(step)) = (stage.voters, &stage.membership) {
+            let (_, subject) = step.nodes();
+            let word = match step {
+                MembershipStep::Remove { .. } => "is removed",
+                MembershipStep::Recover { .. } => "is the only member",
+                MembershipStep::Found { .. }
+                | MembershipStep::Add { .. }
+                | MembershipStep::Start { .. }
+                | MembershipStep::Promote { .. } => "votes",
+            };
+            effects.push(quorum_effect(format!("{subject} {word}"), voters));
+        }
+    }
+    effects
+}
+
+fn quorum_effect(change: String, voters: usize) -> QuorumEffect {
+    let (quorum, tolerance) = predict::effect(voters);
+    QuorumEffect {
+        change,
+        voters: voters as u32,
+        quorum: quorum as u32,
+        tolerance: tolerance.max(0) as u32,
+    }
+}
+
+pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
+    let mut steps: Vec<PlanStep> = stage
+        .side
+        .iter()
+        .map(|step| wire_side(step, record))
+        .collect();
+    if let Some(step) = &stage.membership {
+        let (on, subject) = step.nodes();
+        let through = if on == subject {
+            String::new()
+        } else {
+            format!(" through {on}")
+        };
+        steps.push(PlanStep {
+            node: subject.0.clone(),
+            action: step.kind().properties().action.to_owned(),
+            detail: format!("{}{through}", step.kind().properties().description),
+            membership_change: match step {
+                MembershipStep::Found { .. }
+                | MembershipStep::Add { .. }
+                | MembershipStep::Promote { .. }
+                | MembershipStep::Recover { .. }
+                | MembershipStep::Remove { .. } => true,
+                MembershipStep::Start { .. } => false,
+            },
+        });
+    }
+    PlanStage { steps }
+}
+
+fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
+    let (_, subject) = step.nodes();
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most steps have no details")]
+    let detail = match step {
+        SideStep::Install {
+            images_only: true, ..
+        } => "importing the image archives that have changed".to_owned(),
+        SideStep::Install { node, .. } => {
+            let packages = record
+                .spec
+                .node(&node.0)
+                .map(|n| desired::packages(&record.spec, n).join(", "));
+            format!(
+                "{}: {}",
+                step.kind().properties().description,
+                packages.unwrap_or_default()
+            )
+        }
+        SideStep::ConfigureBalancer { members, .. } => {
+            let members: Vec<&str> = members.iter().map(|m| m.0.as_str()).collect();
+            format!(
+                "{}: {}",
+                step.kind().properties().description,
+                if members.is_empty() {
+                    "no member yet".into()
+                } else {
+                    members.join(", ")
+                }
+            )
+        }
+
+        SideStep::RestartProxies { nodes, .. } => {
+            let nodes: Vec<&str> = nodes.iter().map(|node| node.0.as_str()).collect();
+            format!(
+                "{}: {}",
+                step.kind().properties().description,
+                nodes.join(", ")
+            )
+        }
+        _ => step.kind().properties().description.to_owned(),
+    };
+    PlanStep {
+        node: subject.0.clone(),
+        action: step.kind().properties().action.to_owned(),
+        detail,
+        membership_change: false,
+    }
+}

@@ -1,0 +1,62 @@
+//! The refusals that several operations share.
+
+use crate::engine::shared::Shared;
+use crate::engine::state::records::ClusterRecord;
+use crate::spec::Spec;
+use quorate_proto::v1::Problem;
+
+/// The code that the command line has an exit code of its own for.
+pub const QUORUM: &str = "refused-quorum-loss";
+
+pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
+    Problem::new("refused-busy", what).at(record.name.clone())
+}
+
+pub fn unformed(cluster: &str) -> Problem {
+    Problem::new("refused-unformed", format!("{cluster} is not formed yet"))
+        .at(cluster)
+        .next(format!(
+            "quorate apply -f FILE; if a machine that it waits for is gone for good: quorate cluster forget {cluster} --reset, \
+             then apply a file without it"
+        ))
+}
+
+pub fn taken_nodes(shared: &Shared, spec: &Spec) -> Vec<Problem> {
+    let names = spec.nodes.iter().map(|node| &node.config.name);
+    let taken = names.filter_map(|name| {
+        let other = shared.cluster_of(name)?;
+        (*other != *spec.cluster.name).then(|| {
+            Problem::new(
+                "refused-taken",
+                format!("{name} is part of the cluster {other}"),
+            )
+            .at("cluster file, nodes")
+            .next("name another machine")
+        })
+    });
+    taken.collect()
+}
+
+/// One problem that carries all of them.
+pub fn combine(mut problems: Vec<Problem>) -> Problem {
+    if problems.len() == 1 {
+        return problems.remove(0);
+    }
+    let lines: Vec<String> = problems
+        .iter()
+        .map(|p| format!("- {}: {}", p.r#where, p.what))
+        .collect();
+    let code = problems.first().map(|p| p.code.clone()).unwrap_or_default();
+    Problem::new(&code, format!("{} things are wrong", problems.len()))
+        .at("cluster file")
+        .because(lines.join("\n         "))
+        .next("quorate plan -f FILE shows each with its next step")
+}
+
+/// Fails if there is any refusal.
+pub fn ensure_none(refusals: Vec<Problem>) -> Result<(), Problem> {
+    match refusals.is_empty() {
+        true => Ok(()),
+        false => Err(combine(refusals)),
+    }
+}

@@ -1,0 +1,81 @@
+//! `quorate node remove` and `quorate node replace`. The request stays in the cluster's record until the node is gone
+//! or the removal is abandoned.
+
+pub mod admit;
+pub mod advance;
+pub mod command;
+pub mod describe;
+pub mod precheck;
+pub mod successor;
+#[cfg(test)]
+mod tests;
+
+use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
+use super::refusals::busy;
+use crate::engine::execute::context::Context;
+use crate::engine::observe::view::View;
+use crate::engine::state::records::{ClusterRecord, OrderRecord};
+use quorate_planner::model::{ActiveOperation, Decision, Leaving, StepKind};
+use quorate_proto::v1::Problem;
+
+#[tonic::async_trait]
+impl Operation for Leaving {
+    fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
+        let (name, node, again) = (&record.name, &self.node, command::resume(self));
+        let off = match record.operation.as_ref().filter(|_| !self.serves_no_more()) {
+            Some(id) => format!("\nor let it stay: quorate operation cancel {id}"),
+            None => String::new(),
+        };
+        let problem = busy(record, &format!("{node} is leaving the cluster"));
+        Some(problem.next(format!("quorate status {name}; go on with: {again}{off}")))
+    }
+
+    fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
+        let again = command::resume(self);
+        self.serves_no_more().then(|| CancelRefusal {
+            cause: format!("{} serves no more, and can only leave", self.node),
+            next: format!("go on with: {again}; if the machine is gone for good: {again} --dead"),
+        })
+    }
+
+    fn has_progress_deadline(&self) -> bool {
+        true
+    }
+
+    fn on_failure(&self, view: &View) -> OnFailure {
+        if !advance::can_stay(view, self) {
+            return OnFailure::Keep;
+        }
+        // A node that was drained, or whose drain was cancelled, is still cordoned.
+        let node = &self.node;
+        let drain = view.facts.trouble(StepKind::Drain, node);
+        if self.drained || drain.is_some_and(|it| it.permanent) {
+            let hint = format!("so that {node} takes pods again: kubectl uncordon {node}");
+            return OnFailure::DiscardWithHint(hint);
+        }
+        OnFailure::Discard
+    }
+
+    async fn advance(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        decision: &Decision,
+    ) -> Result<Effect, Problem> {
+        advance::advance(cx, view, self, decision).await
+    }
+
+    async fn before_round(&self, cx: &mut Context, view: &View) -> Result<bool, Problem> {
+        advance::record_restart(cx, view, self).await
+    }
+
+    fn after_step(&self, order: &OrderRecord) -> Option<ActiveOperation> {
+        let mut removal = (self.node.0 == order.subject).then(|| self.clone())?;
+        removal.drained |= order.step == StepKind::Drain;
+        removal.stopped |= order.step == StepKind::StopServing;
+        removal.removed |= order.step == StepKind::RemoveMember;
+        removal.reset |= order.step == StepKind::Reset;
+        removal.deleted |= order.step == StepKind::DeleteNode;
+        Some(ActiveOperation::Removal(removal))
+    }
+}

@@ -1,0 +1,212 @@
+//! Adds the node that replaces a removed one. If a replacement ended after the old node was gone but before the new one
+//! had joined, the same command continues from there.
+
+use crate::engine::observe::current::current_facts;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::plan;
+use crate::engine::operations::refusals::taken_nodes;
+use crate::engine::shared::Shared;
+use crate::engine::state::desired;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::records::ClusterRecord;
+use crate::spec::{SpecNode, resolve};
+use crate::store::{Entry, Kind, Prefix, Transaction};
+use quorate_planner::model::{Facts, Intent, Time};
+use quorate_proto::v1::{ApplyResponse, NodeConfig, PlanRemovalResponse, Problem, RemovalRequest};
+use std::net::IpAddr;
+
+pub struct Awaited {
+    entry: Entry<ClusterRecord>,
+    intent: Intent,
+    facts: Facts,
+    now: Time,
+}
+
+/// None: what is asked for is something else.
+pub fn awaited(
+    admission: &Admission<'_>,
+    request: &RemovalRequest,
+) -> Result<Option<Awaited>, Problem> {
+    let shared = admission.shared;
+    let gone = request.replace && shared.cluster_of(&request.node).is_none();
+    let Some(cluster) = shared.cluster_of(&request.successor).filter(|_| gone) else {
+        return Ok(None);
+    };
+    let entry = admission.idle_except(&cluster, &request.successor)?;
+    let new = entry
+        .value
+        .spec
+        .node(&request.successor)
+        .map(|it| &it.config);
+    let Some(new) = new.filter(|it| !has_joined(shared, &entry.value, &it.name)) else {
+        return Ok(None);
+    };
+    if !request.address.is_empty() && request.address != new.address {
+        let what = format!("{} is to join as {} already", new.name, new.address);
+        let next = format!(
+            "leave the address out, or first: quorate node remove {}",
+            new.name
+        );
+        return Err(Problem::new("invalid-address", what)
+            .at(&request.address)
+            .next(next));
+    }
+    let intent = desired::intent(&entry.value);
+    let now = shared.now();
+    let facts = current_facts(shared, &entry.value, &intent, now)?;
+    Ok(Some(Awaited {
+        entry,
+        intent,
+        facts,
+        now,
+    }))
+}
+
+/// By what it has reported last, however long ago.
+pub fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
+    let agent = shared.agents.get(node);
+    let marks = agent.and_then(|it| it.report.as_ref()?.marks.clone());
+    marks.is_some_and(|it| {
+        it.cluster_id == record.id && !(it.finished.is_empty() && it.worker.is_empty())
+    })
+}
+
+impl Awaited {
+    pub fn plan(&self, request: &RemovalRequest) -> PlanRemovalResponse {
+        let (record, old, new) = (&self.entry.value, &request.node, &request.successor);
+        let (stages, quorum) = plan::predict(record, &self.facts, &self.intent, self.now);
+        PlanRemovalResponse {
+            cluster: record.name.clone(),
+            node: old.clone(),
+            successor: new.clone(),
+            revision: record.revision,
+            quorum,
+            stages,
+            warnings: vec![format!(
+                "{old} is no part of the cluster: nothing is removed, and {new} joins"
+            )],
+            ..PlanRemovalResponse::default()
+        }
+    }
+
+    pub async fn begin(self, admission: &Admission<'_>) -> Result<ApplyResponse, Problem> {
+        let Entry { value, revision } = self.entry;
+        // What an earlier try found is looked at anew.
+        let anew = Transaction::new().delete_all(Prefix::under(Kind::Finding, &[&value.name]));
+        admission
+            .begin(OperationKind::NodeReplace, value, Some(revision), anew)
+            .await
+    }
+}
+
+/// It takes the old one's roles, and its place in the file.
+pub fn place_successor(
+    shared: &Shared,
+    wish: &mut ClusterRecord,
+    old: &SpecNode,
+    request: &RemovalRequest,
+) -> Result<(), Problem> {
+    if !request.replace || request.successor.is_empty() || request.successor == request.node {
+        if !request.address.is_empty() && request.address != old.config.address {
+            return Err(Problem::new(
+                "invalid-address",
+                "a machine of the same name comes under the same address",
+            )
+            .at(request.address.clone())
+            .next("give the new machine a name of its own, or leave the address out"));
+        }
+        return Ok(());
+    }
+    if waits_already(shared, wish, old, request)? {
+        return Ok(());
+    }
+    let mut new = old.clone();
+    new.config.name = named(&request.successor)?;
+    new.config.address = address(shared, wish, request)?;
+    let at = wish.spec.nodes.iter().position(|it| it == old);
+    wish.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
+    let mut taken = taken_nodes(shared, &wish.spec);
+    match taken.is_empty() {
+        true => Ok(()),
+        false => Err(taken.remove(0)),
+    }
+}
+
+fn named(name: &str) -> Result<String, Problem> {
+    if resolve::is_name(name) {
+        return Ok(name.to_owned());
+    }
+    let what = "not a node's name: lower-case letters, digits, '-' and '.'";
+    Err(Problem::new("invalid-name", what).at(name))
+}
+
+/// Whether an earlier try has put it into the wish, and it has not joined since.
+fn waits_already(
+    shared: &Shared,
+    wish: &ClusterRecord,
+    old: &SpecNode,
+    request: &RemovalRequest,
+) -> Result<bool, Problem> {
+    let Some(known) = wish.spec.node(&request.successor) else {
+        return Ok(false);
+    };
+    let (new, old) = (&known.config, &old.config);
+    let roles = |it: &NodeConfig| (it.member, it.worker, it.load_balancer);
+    let joined = has_joined(shared, wish, &new.name);
+    let moved = !request.address.is_empty() && request.address != new.address;
+    if joined || moved || roles(new) != roles(old) {
+        return Err(Problem::new(
+            "invalid-name",
+            format!("{} is part of the cluster already", new.name),
+        )
+        .at(new.name.clone())
+        .next(format!(
+            "to do without {0}: quorate node remove {0}",
+            old.name
+        )));
+    }
+    Ok(true)
+}
+
+fn address(
+    shared: &Shared,
+    wish: &ClusterRecord,
+    request: &RemovalRequest,
+) -> Result<String, Problem> {
+    let invalid = |what: String, next: &str| {
+        let problem = Problem::new("invalid-address", what).at(request.successor.clone());
+        Err(problem.next(next))
+    };
+    let reported = || {
+        let report = shared.agents.get(&request.successor)?.report?;
+        report.host.as_ref()?.addresses.first().cloned()
+    };
+    let text = match request.address.as_str() {
+        "" => reported(),
+        given => Some(given.to_owned()),
+    };
+    let Some(text) = text else {
+        return invalid(
+            "no address: none is given, and its agent has reported none".to_owned(),
+            "add --address, or enrol it first: quorate token create --node NAME",
+        );
+    };
+    let ip: IpAddr = match text.parse() {
+        Ok(ip) => ip,
+        Err(_) => return invalid(format!("{text:?} is not an IP address"), "add --address"),
+    };
+    if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() {
+        return invalid(
+            format!("{ip} is not an address that others reach"),
+            "add --address",
+        );
+    }
+    let ip = ip.to_string();
+    if let Some(other) = wish.spec.nodes.iter().find(|it| it.config.address == ip) {
+        return invalid(
+            format!("{ip} is the address of {}", other.config.name),
+            "a machine that comes back under the same address keeps its name: quorate node replace NAME",
+        );
+    }
+    Ok(ip)
+}

@@ -1,0 +1,170 @@
+//! Settings that do not reach joined nodes, from the change of the file until the nodes are replaced.
+
+use super::*;
+use crate::engine::state::records::ClusterRecord;
+
+const API_FLAG: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
+                        apiServer: {extraArgs: [{name: audit-log-maxage, value: '7'}]}}";
+const FLAG: &str = "ClusterConfiguration.apiServer.extraArgs.audit-log-maxage";
+
+/// The first of `members` also runs workloads; n4 is a worker.
+fn cluster_file(members: &[&str], kubernetes: &str) -> String {
+    let kubeadm = format!("distribution: kubeadm\nversion: v1.33.13\nkubernetes: {{{kubernetes}}}");
+    file(members)
+        .replace("distribution: etcd", &kubeadm)
+        .replacen("[etcd]", "[control-plane, worker]", 1)
+        .replace("[etcd]", "[control-plane]")
+        .replace(":2379", ":6443")
+        + "  - {name: n4, address: 10.0.0.4, roles: [worker]}\n"
+}
+
+async fn formed() -> (Arc<World>, Arc<Engine>) {
+    let world = World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]);
+    world.state().kubernetes = true;
+    let engine = start(&world, &Arc::new(Store::in_memory()));
+    assert!(applied(&engine, cluster_file(&THREE, "")).await.is_empty());
+    (world, engine)
+}
+
+fn lines(pending: &[PendingSettings]) -> Vec<String> {
+    let line =
+        |it: &PendingSettings| format!("{} on {}", it.settings.join(" "), it.nodes.join(" "));
+    pending.iter().map(line).collect()
+}
+
+/// What the operation ends with.
+async fn applied(engine: &Engine, file: String) -> Vec<String> {
+    let (operation, _) = apply(engine, file).await.expect("applied");
+    done(engine, &operation).await;
+    lines(&end(engine, &operation).await.pending_settings)
+}
+
+async fn plan(engine: &Engine, file: String) -> PlanResponse {
+    let request = PlanRequest {
+        file,
+        ..PlanRequest::default()
+    };
+    engine.plan(WHO, request).await.expect("a plan")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_changed_setting_is_pending_until_the_file_changes_back() {
+    let (_world, engine) = formed().await;
+    let changed = || cluster_file(&THREE, API_FLAG);
+    let expected = [format!("{FLAG} on n1 n2 n3")];
+    assert_eq!(
+        lines(&plan(&engine, changed()).await.pending_settings),
+        expected
+    );
+    assert_eq!(applied(&engine, changed()).await, expected);
+
+    let later = plan(&engine, changed()).await;
+    assert_eq!(lines(&later.pending_settings), expected);
+    assert!(later.only_pending_settings && !later.nothing_to_do);
+    assert!(later.warnings.contains(&later.pending_settings[0].message));
+
+    assert!(applied(&engine, cluster_file(&THREE, "")).await.is_empty());
+    assert!(plan(&engine, cluster_file(&THREE, "")).await.nothing_to_do);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_joins_afterwards_has_the_setting() {
+    let (_world, engine) = formed().await;
+    let both = format!("{API_FLAG}, containerd: {{sandboxImage: 'pause:9'}}");
+    applied(&engine, cluster_file(&THREE, &both)).await;
+    let replaced = begin(&engine, replacement("n2", "n5", "10.0.0.5")).await;
+    done(&engine, &replaced).await;
+    let later = plan(&engine, cluster_file(&["n1", "n5", "n3"], &both)).await;
+    let image = "kubernetes.containerd.sandboxImage";
+    assert_eq!(
+        lines(&later.pending_settings),
+        [format!("{FLAG} on n1 n3"), format!("{image} on n1 n3 n4")]
+    );
+    assert_eq!(
+        applied(&engine, cluster_file(&["n1", "n5", "n3"], "")).await,
+        [format!("{FLAG} {image} on n5")]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_config_maps_are_updated_before_a_new_worker_joins() {
+    let (_world, engine) = formed().await;
+    let config = "config: [{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 50}, \
+                  {apiVersion: kubeproxy.config.k8s.io/v1alpha1, kind: KubeProxyConfiguration, mode: ipvs}]";
+    let more =
+        cluster_file(&THREE, config) + "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
+    assert_eq!(
+        applied(&engine, more).await,
+        ["KubeletConfiguration.maxPods on n1 n2 n3 n4"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn disabling_a_running_kube_proxy_stays_pending_after_an_upload() {
+    let (_world, engine) = formed().await;
+    let config = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
+    let more =
+        cluster_file(&THREE, config) + "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
+    assert_eq!(
+        applied(&engine, more).await,
+        ["ClusterConfiguration.proxy.disabled on "]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
+    let (world, engine) = formed().await;
+    let config = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
+    applied(&engine, cluster_file(&THREE, config)).await;
+    for (name, seen, settled) in [
+        ("KubeProxy", "4 of 4 pods available", false),
+        ("DNS", "not installed", false),
+        ("KubeProxy", "not installed", true),
+    ] {
+        {
+            let mut state = world.state();
+            let report = state.nodes.get_mut("n1").and_then(|it| it.report.as_mut());
+            let report = Arc::make_mut(report.expect("a report"));
+            report.kube.as_mut().expect("a view").cluster_components = vec![Finding {
+                name: name.to_owned(),
+                severity: Severity::Ok as i32,
+                problem: Some(Problem::new("ok", seen)),
+            }];
+        }
+        let plan = plan(&engine, cluster_file(&THREE, config)).await;
+        assert_eq!(plan.nothing_to_do, settled, "{name}: {seen}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn documents_that_an_earlier_release_stored_only_warn() {
+    const OLD: &str = "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
+                       kubernetesVersion: v1.33.13, apiServer: {certSans: [a.example]}}";
+    let (_world, engine) = formed().await;
+    let file = || cluster_file(&THREE, &format!("config: '{OLD}'"));
+    assert_eq!(plan(&engine, file()).await.refusals.len(), 1);
+
+    let mut record: ClusterRecord = engine.shared.cluster("c").expect("store").expect("formed");
+    record.spec.cluster.kubeadm_documents = vec![OLD.to_owned()];
+    let put = Transaction::new().put(Key::cluster("c"), &record);
+    engine.shared.store.commit(put).await.expect("stored");
+    let plan = plan(&engine, file()).await;
+    assert!(plan.nothing_to_do, "{plan:?}");
+    assert!(plan.warnings.iter().any(|it| it.contains("certSANs")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joined_node_keeps_its_address_when_its_agent_lists_another_first() {
+    let (world, engine) = formed().await;
+    {
+        let mut state = world.state();
+        let report = state.nodes.get_mut("n4").and_then(|it| it.report.as_mut());
+        Arc::make_mut(report.expect("a report")).host = Some(HostFacts {
+            addresses: vec!["192.0.2.4".into(), "10.0.0.4".into()],
+            ..HostFacts::default()
+        });
+    }
+    let file = cluster_file(&THREE, "").replace("address: 10.0.0.4, ", "");
+    let plan = plan(&engine, file).await;
+    assert!(plan.nothing_to_do, "{:?}", plan.refusals);
+}

@@ -1,0 +1,20 @@
+//! The coordinator dies between the revocation of a node that has left and the end of its removal.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_that_needed_no_reset_is_not_waited_for_afterwards() {
+    let (world, store, engine) = formed(&THREE).await;
+    if let Some(node) = world.state().nodes.get_mut("n3") {
+        (node.marks, node.etcd_started) = (Marks::default(), false);
+    }
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    world.state().refused.insert("revoke");
+    let operation = begin(&engine, removal("n3")).await;
+    until("n3 to be revoked", || world.state().revoked == ["n3"]).await;
+    engine.stop();
+    world.state().refused.clear();
+    let engine = start(&world, &store);
+    done(&engine, &operation).await;
+    assert_eq!(cached_cluster(&engine), ["n1", "n2", "lb"]);
+}

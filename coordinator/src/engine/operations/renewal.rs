@@ -1,0 +1,46 @@
+//! `quorate certificates renew`: renews the control planes' certificates.
+
+pub mod admit;
+
+use super::operation::{
+    CancelRefusal, Effect, OnFailure, Operation, discard_leftover, finish_if_complete,
+};
+use super::refusals::busy;
+use crate::engine::execute::context::Context;
+use crate::engine::observe::view::View;
+use crate::engine::state::records::ClusterRecord;
+use quorate_planner::model::{Decision, Renewal};
+use quorate_proto::v1::Problem;
+
+#[tonic::async_trait]
+impl Operation for Renewal {
+    fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
+        let nodes: Vec<&str> = self.nodes.iter().map(|node| node.0.as_str()).collect();
+        let problem = busy(record, "certificates are being renewed").because(nodes.join(", "));
+        Some(problem.next(format!("quorate status {}, then ask again", record.name)))
+    }
+
+    fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
+        None
+    }
+
+    fn has_progress_deadline(&self) -> bool {
+        true
+    }
+
+    fn on_failure(&self, _view: &View) -> OnFailure {
+        OnFailure::Discard
+    }
+
+    async fn advance(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        decision: &Decision,
+    ) -> Result<Effect, Problem> {
+        match view.operation {
+            Some(_) => finish_if_complete(cx, view, decision).await,
+            None => discard_leftover(cx, view).await,
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Validates a request to renew certificates, and starts the renewal.
+
+use crate::engine::operations::admission::Admission;
+use crate::engine::state::kind::OperationKind;
+use crate::store::Transaction;
+use quorate_planner::model::{ActiveOperation, NodeName, Renewal};
+use quorate_proto::v1::{ApplyResponse, Problem, RenewClusterCertificatesRequest};
+use std::collections::BTreeSet;
+
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: &RenewClusterCertificatesRequest,
+) -> Result<ApplyResponse, Problem> {
+    let entry = admission.idle(&request.cluster)?;
+    let members: BTreeSet<String> = entry
+        .value
+        .spec
+        .members()
+        .map(|it| it.config.name.clone())
+        .collect();
+    if let Some(other) = request.nodes.iter().find(|name| !members.contains(*name)) {
+        return Err(Problem::new(
+            "invalid-node",
+            format!("{other} has no certificates that are renewed here"),
+        )
+        .because("only members have; a kubelet renews its own certificate by itself")
+        .next(format!("quorate certificates {}", request.cluster)));
+    }
+    let nodes = if request.nodes.is_empty() {
+        members
+    } else {
+        request.nodes.iter().cloned().collect()
+    };
+    let renewal = Renewal {
+        since_unix: i64::try_from(admission.shared.now_ms() / 1_000).unwrap_or(i64::MAX),
+        nodes: nodes.into_iter().map(NodeName).collect(),
+    };
+    let record = entry.value.with(ActiveOperation::Renewal(renewal));
+    let kind = OperationKind::CertificatesRenew;
+    admission
+        .begin(kind, record, Some(entry.revision), Transaction::new())
+        .await
+}

@@ -1,0 +1,64 @@
+//! `quorate endpoint rotate`, `rollback`, `drop` and `repair`, and `quorate certificates set-names`. A rotation without
+//! an old address is a repair: it only updates certificate SANs and kubeconfigs.
+
+pub mod admit;
+pub mod advance;
+pub mod describe;
+pub mod precheck;
+#[cfg(test)]
+mod tests;
+pub mod validate;
+
+use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
+use super::refusals::busy;
+use crate::engine::execute::context::Context;
+use crate::engine::observe::view::View;
+use crate::engine::state::records::ClusterRecord;
+use quorate_planner::model::{Decision, Rotation};
+use quorate_proto::v1::Problem;
+
+#[tonic::async_trait]
+impl Operation for Rotation {
+    fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
+        let (name, target) = (&record.name, &self.target);
+        let Some(other) = &self.other else {
+            let what = "the endpoint's names and carriers are being brought in line";
+            return Some(busy(record, what).next(format!("quorate status {name}, then ask again")));
+        };
+        let what = format!("the endpoint is being moved from {other} to {target}");
+        Some(busy(record, &what).next(format!(
+        "quorate endpoint show --cluster {name}; go on with: quorate endpoint rotate --cluster {name} {target}"
+    )))
+    }
+
+    fn cancel_refusal(&self, cluster: &str) -> Option<CancelRefusal> {
+        self.other.as_ref()?;
+        let cause = format!("the endpoint is being moved to {}", self.target);
+        let next = match self.reversed().is_some() && !self.rolling_back {
+            true => format!("quorate endpoint rollback --cluster {cluster}"),
+            false => format!("let it end: quorate endpoint show --cluster {cluster}"),
+        };
+        Some(CancelRefusal { cause, next })
+    }
+
+    fn has_progress_deadline(&self) -> bool {
+        self.other.is_none()
+    }
+
+    fn on_failure(&self, _view: &View) -> OnFailure {
+        match self.other {
+            Some(_) => OnFailure::Keep,
+            // No command continues a repair, so it would only block other operations.
+            None => OnFailure::Discard,
+        }
+    }
+
+    async fn advance(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        decision: &Decision,
+    ) -> Result<Effect, Problem> {
+        advance::advance(cx, view, self, decision).await
+    }
+}

@@ -1,0 +1,37 @@
+//! What a node is told to find behind an address.
+
+use super::*;
+use crate::engine::observe::current::current_facts;
+use crate::engine::observe::endpoint::behind_target;
+use crate::engine::state::desired;
+use quorate_planner::model::{ActiveOperation, Address, Time};
+
+/// A node that looked for the others there would find the address wrong.
+#[tokio::test(start_paused = true)]
+async fn behind_a_members_own_address_is_that_member_alone() {
+    let (_world, _store, engine) = formed().await;
+    rotate(&engine, 60).await;
+    let shared = &engine.shared;
+    let record = shared.cluster_entry("c").expect("c").value;
+    let mut intent = desired::intent(&record);
+    let facts = current_facts(shared, &record, &intent, Time(shared.now_ms()));
+    let facts = facts.expect("facts");
+    let all = vec!["n1", "n2", "n3"];
+    for (host, external, names) in [
+        ("10.0.0.2", false, vec!["n2"]),
+        ("10.0.0.2", true, all.clone()),
+        (NEW, false, all),
+    ] {
+        let Some(ActiveOperation::Rotation(rotation)) = &mut intent.operation else {
+            panic!("no rotation");
+        };
+        rotation.external = external;
+        rotation.target = Address {
+            host: host.into(),
+            port: 2379,
+        };
+        let found = behind_target(&facts, &intent);
+        let found: Vec<&str> = found.iter().map(|it| it.name.as_str()).collect();
+        assert_eq!(found, names, "{host} {external}");
+    }
+}

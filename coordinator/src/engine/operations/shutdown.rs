@@ -1,0 +1,91 @@
+//! `quorate cluster stop`, `quorate cluster start` and `quorate cluster forget`. A stop stays in the cluster's record
+//! until the cluster has started again.
+
+pub mod admit;
+pub mod advance;
+pub mod describe;
+pub mod forget;
+#[cfg(test)]
+mod tests;
+
+use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
+use crate::engine::execute::context::Context;
+use crate::engine::observe::view::View;
+use crate::engine::state::records::ClusterRecord;
+use quorate_planner::model::{Decision, Shutdown, Wanted};
+use quorate_proto::v1::Problem;
+
+#[tonic::async_trait]
+impl Operation for Shutdown {
+    fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
+        let name = &record.name;
+        let (what, next) = match self.wanted {
+            Wanted::Stopped => (
+                "the cluster is stopped",
+                format!("start it first: quorate cluster start {name}"),
+            ),
+            Wanted::Running => (
+                "the cluster is being started",
+                format!("quorate status {name} shows what it waits for"),
+            ),
+            Wanted::Forgotten => (
+                "the cluster is being forgotten",
+                format!(
+                    "quorate status {name} shows what it waits for; go on with: quorate cluster forget {name}"
+                ),
+            ),
+        };
+        let since = crate::clock::rfc3339(i64::try_from(self.since.0).unwrap_or_default());
+        Some(
+            Problem::new("refused-stopped", format!("{what} since {since}"))
+                .at(name.clone())
+                .next(next),
+        )
+    }
+
+    fn cancel_refusal(&self, name: &str) -> Option<CancelRefusal> {
+        let (cause, next) = match self.wanted {
+            Wanted::Stopped => (
+                "nodes are stopped already, and stay so until the cluster is started",
+                format!("quorate cluster start {name}"),
+            ),
+            Wanted::Running => (
+                "nodes run already, and stay so until the cluster is stopped",
+                format!("quorate cluster stop {name}"),
+            ),
+            Wanted::Forgotten => (
+                "what is forgotten or reset does not come back",
+                format!("to leave the other machines as they are: quorate cluster forget {name}"),
+            ),
+        };
+        let cause = cause.to_owned();
+        Some(CancelRefusal { cause, next })
+    }
+
+    fn has_progress_deadline(&self) -> bool {
+        false
+    }
+
+    fn on_failure(&self, _view: &View) -> OnFailure {
+        OnFailure::Keep
+    }
+
+    async fn advance(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        decision: &Decision,
+    ) -> Result<Effect, Problem> {
+        advance::advance(cx, view, self, decision).await
+    }
+
+    fn health(&self, record: &ClusterRecord) -> Option<&'static str> {
+        Some(match self.wanted {
+            Wanted::Running => "starting",
+            Wanted::Forgotten => "being forgotten",
+            // The cluster stays stopped when its machines are switched off afterwards.
+            Wanted::Stopped if record.operation.is_none() => "stopped",
+            Wanted::Stopped => "stopping",
+        })
+    }
+}

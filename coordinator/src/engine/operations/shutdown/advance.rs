@@ -1,0 +1,67 @@
+//! Keeps the shutdown state after a stop, clears it after a start, and deletes a forgotten cluster.
+
+use crate::engine::execute::completion;
+use crate::engine::execute::context::Context;
+use crate::engine::observe::view::View;
+use crate::engine::operations::operation::Effect;
+use crate::engine::state::records::{ClusterRecord, OperationState};
+use crate::store::{Key, Kind, Prefix};
+use quorate_planner::model::{Decision, Shutdown, Wanted};
+use quorate_proto::v1::Problem;
+
+pub async fn advance(
+    cx: &mut Context,
+    view: &View,
+    shutdown: &Shutdown,
+    decision: &Decision,
+) -> Result<Effect, Problem> {
+    if !decision.is_complete() {
+        return Ok(Effect::Unchanged);
+    }
+    match (shutdown.wanted, &view.operation) {
+        (Wanted::Forgotten, _) => return forget(cx, view).await,
+        (Wanted::Stopped, None) => return Ok(Effect::Unchanged),
+        (Wanted::Stopped, Some(_)) => {
+            cx.say(view, "", "the cluster is stopped");
+            completion::succeed(cx, view, ClusterRecord::clone(&view.record)).await?;
+        }
+        (Wanted::Running, operation) => {
+            cx.troubles.clear();
+            cx.say(view, "", "the cluster runs again");
+            let record = view.record.idle();
+            match operation {
+                Some(_) => completion::succeed(cx, view, record).await?,
+                None => cx.write(view, &record, "cluster-started").await?,
+            }
+        }
+    }
+    Ok(Effect::Changed)
+}
+
+/// The last write of the cluster. Its operations and the audit log stay.
+async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
+    let name = &cx.cluster;
+    let ended = completion::ended(cx, view, OperationState::Done);
+    let detail = format!("{name}, which had the id {}", view.record.id);
+    let mut transaction = view
+        .if_unchanged()
+        .delete(Key::cluster(name))
+        .delete(Key::slot(name))
+        .delete_all(Prefix::under(Kind::Order, &[name]))
+        .delete_all(Prefix::under(Kind::Finding, &[name]))
+        .audit(view.ordered_by(), "cluster-forgotten", detail);
+    if let Some(operation) = &ended {
+        transaction = transaction.put(Key::operation(&operation.id), operation);
+    }
+    cx.commit(transaction).await?;
+    cx.pacer.release(&cx.shared, |_| true);
+    if let Some(operation) = &ended {
+        cx.say(view, "", "the cluster is forgotten");
+        completion::report_end(cx, operation);
+    }
+    // Another one of this name may begin at any time.
+    cx.shared.timers.remove(&cx.cluster);
+    cx.shared.storage.remove(&cx.cluster);
+    cx.shared.snapshot_failures.remove(&cx.cluster);
+    Ok(Effect::ClusterDeleted)
+}

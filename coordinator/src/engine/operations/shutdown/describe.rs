@@ -1,0 +1,93 @@
+//! The plan for stopping or starting a cluster.
+
+use super::admit::{Proposal, consider};
+use crate::engine::execute::snapshots;
+use crate::engine::operations::admission::Admission;
+use crate::engine::shared::Shared;
+use quorate_planner::model::{MemberList, NodeIntent, Observed, StepKind, Wanted};
+use quorate_planner::operations::shutdown;
+use quorate_proto::v1::{PlanPowerResponse, PlanStage, PlanStep, PowerRequest, Problem};
+
+pub fn plan(
+    admission: &Admission<'_>,
+    request: &PowerRequest,
+) -> Result<PlanPowerResponse, Problem> {
+    let proposal = consider(admission, request)?;
+    let record = &proposal.entry.value;
+    let stages = shutdown::order(&proposal.intent, proposal.wanted);
+    Ok(PlanPowerResponse {
+        cluster: record.name.clone(),
+        revision: record.revision,
+        on: request.on,
+        stages: stages
+            .into_iter()
+            .map(|group| stage(&group, &proposal))
+            .filter(|stage| !stage.steps.is_empty())
+            .collect(),
+        warnings: warnings(admission.shared, &proposal, request),
+        refusals: proposal.refusals,
+        nothing_to_do: proposal.nothing_to_do,
+        forget: false,
+    })
+}
+
+fn stage(group: &[&NodeIntent], proposal: &Proposal) -> PlanStage {
+    let kind = match proposal.wanted {
+        Wanted::Stopped => StepKind::StopNode,
+        Wanted::Running => StepKind::StartNode,
+        Wanted::Forgotten => StepKind::Reset,
+    };
+    let stopped = |node: &NodeIntent| {
+        let down = shutdown::is_down(&proposal.facts, node);
+        down == Observed::Known(proposal.wanted == Wanted::Stopped)
+    };
+    let steps = group.iter().filter(|node| !stopped(node)).map(|node| {
+        let away = !proposal.facts.node(&node.name).connected;
+        let suffix = if away { ", when it can be reached" } else { "" };
+        PlanStep {
+            node: node.name.0.clone(),
+            action: kind.properties().action.to_owned(),
+            detail: format!("{}{suffix}", kind.properties().description),
+            membership_change: false,
+        }
+    });
+    PlanStage {
+        steps: steps.collect(),
+    }
+}
+
+fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
+    let record = &proposal.entry.value;
+    if proposal.nothing_to_do || proposal.wanted == Wanted::Running {
+        return Vec::new();
+    }
+    let mut warnings = Vec::new();
+    if record.active.shutdown().is_none() {
+        warnings.push(match () {
+            () if request.without_snapshot => "etcd is not saved before".to_owned(),
+            () if snapshots::possible(shared, record) => {
+                "etcd is saved first, on members' disks".to_owned()
+            }
+            () => {
+                "no member answers with a quorum behind it: etcd cannot be saved before".to_owned()
+            }
+        });
+    }
+    if record.spec.storage.is_some() && record.active.shutdown().is_none() {
+        warnings.push("storage is asked first, and may refuse".to_owned());
+        warnings.push("storage that runs in pods ends together with those that use it: scale these down first".to_owned());
+    }
+    if record.spec.is_kubeadm() {
+        warnings.push(
+            "pods are not moved or deleted: their processes are told to end, and have 30 s"
+                .to_owned(),
+        );
+    }
+    if matches!(proposal.facts.etcd.list, MemberList::Known(_)) {
+        warnings.push(
+            "the cluster serves nobody until it is started again; a reboot does not start it"
+                .to_owned(),
+        );
+    }
+    warnings
+}

@@ -1,0 +1,137 @@
+//! Plans and admits `quorate cluster forget`, which frees a cluster's name and machines. It is allowed at any time,
+//! because it is the way out of a cluster that can be neither bootstrapped nor repaired.
+
+use crate::engine::observe::current::current_facts;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::refusals::ensure_none;
+use crate::engine::shared::Shared;
+use crate::engine::state::desired;
+use crate::engine::state::kind::OperationKind;
+use crate::engine::state::records::ClusterRecord;
+use crate::store::{Entry, Key, Transaction};
+use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, StepKind, Wanted};
+use quorate_proto::v1::*;
+
+struct Proposal {
+    entry: Entry<ClusterRecord>,
+    /// Nodes that are to be reset.
+    reset: Vec<String>,
+    /// Those that would be if they could be reached.
+    away: Vec<String>,
+    refusals: Vec<Problem>,
+}
+
+pub fn plan(
+    admission: &Admission<'_>,
+    request: &PowerRequest,
+) -> Result<PlanPowerResponse, Problem> {
+    let proposal = consider(admission.shared, request)?;
+    let record = &proposal.entry.value;
+    let steps = proposal.reset.iter().map(|node| PlanStep {
+        node: node.clone(),
+        action: StepKind::Reset.properties().action.to_owned(),
+        detail: StepKind::Reset.properties().description.to_owned(),
+        membership_change: false,
+    });
+    let stage = PlanStage {
+        steps: steps.collect(),
+    };
+    Ok(PlanPowerResponse {
+        cluster: record.name.clone(),
+        revision: record.revision,
+        forget: true,
+        stages: [stage]
+            .into_iter()
+            .filter(|it| !it.steps.is_empty())
+            .collect(),
+        warnings: warnings(&proposal, request),
+        refusals: proposal.refusals,
+        ..PlanPowerResponse::default()
+    })
+}
+
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: &PowerRequest,
+) -> Result<ApplyResponse, Problem> {
+    if !admission.caller.starts_with("admin/") {
+        return Err(
+            Problem::new("denied-forget", "only an admin may forget a cluster")
+                .at(request.forget.clone())
+                .because("what it holds may be lost with it")
+                .next("ask an admin: quorate certificates issued 'admin/*' names them"),
+        );
+    }
+    let proposal = consider(admission.shared, request)?;
+    ensure_none(proposal.refusals)?;
+    let mut wish = proposal.entry.value;
+    wish.dirty = proposal.reset.into_iter().collect();
+    wish.active.retain(|it| {
+        matches!(
+            it,
+            ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_) | ActiveOperation::Drill(_)
+        )
+    });
+    let (wanted, since) = (Wanted::Forgotten, admission.shared.now());
+    wish.active
+        .suspend_for(ActiveOperation::Shutdown(Shutdown { wanted, since }));
+    let kind = OperationKind::ClusterForget;
+    let transaction = Transaction::new().delete(Key::slot(&wish.name));
+    let known = Some(proposal.entry.revision);
+    admission.begin(kind, wish, known, transaction).await
+}
+
+fn consider(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem> {
+    let entry = shared.cluster_entry(&request.forget)?;
+    let record = &entry.value;
+    let intent = desired::intent(record);
+    let facts = current_facts(shared, record, &intent, shared.now())?;
+    let names = record.spec.nodes.iter().map(|node| &node.config.name);
+    let (reset, away) = names
+        .filter(|name| request.reset && !facts.is_clean(&NodeName((*name).clone())))
+        .cloned()
+        .partition(|name| facts.node(&NodeName(name.clone())).connected);
+    let refusals = fenced(record).filter(|_| !request.reset);
+    Ok(Proposal {
+        refusals: refusals.into_iter().collect(),
+        reset,
+        away,
+        entry,
+    })
+}
+
+/// They would stop their pods some time after the coordinator is gone, which nobody would think of by then.
+fn fenced(record: &ClusterRecord) -> Option<Problem> {
+    (record.isolation.fence_ms > 0 && !record.isolation.armed.is_empty()).then(|| {
+        Problem::new(
+            "refused-fenced",
+            "its nodes stop their pods when the coordinator cannot see them",
+        )
+        .at(record.name.clone())
+        .next("take deadNodes out of the cluster file and apply it, then ask again; or have the nodes reset: --reset")
+    })
+}
+
+fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
+    let record = &proposal.entry.value;
+    let mut warnings = Vec::new();
+    if request.reset && record.founder.is_some() {
+        warnings.push(format!(
+            "all that the cluster holds is lost; to save etcd before: quorate snapshot create --cluster {}",
+            record.name
+        ));
+    }
+    if !proposal.away.is_empty() {
+        warnings.push(format!(
+            "cannot be reached, and keep what they run: {}",
+            proposal.away.join(", ")
+        ));
+    }
+    if !request.reset && record.founder.is_some() {
+        warnings.push(
+            "machines are left as they are, and go on by themselves; none can join another cluster before it is reset"
+                .to_owned(),
+        );
+    }
+    warnings
+}

@@ -1,0 +1,142 @@
+//! Ends an operation that has failed or was cancelled, with an error that says why and how to continue.
+
+use crate::engine::execute::completion;
+use crate::engine::execute::context::Context;
+use crate::engine::observe::view::View;
+use crate::engine::operations;
+use crate::engine::operations::operation::OnFailure;
+use crate::engine::state::records::{ClusterRecord, OperationState};
+use quorate_planner::model::{NodeName, Phase};
+use quorate_planner::round::Round;
+use quorate_proto::v1::Problem;
+use std::collections::BTreeSet;
+
+/// Nodes that a failed operation names: thousands may lack the same package.
+pub const NAMED: usize = 20;
+
+pub enum Failure<'a> {
+    /// By this caller.
+    Cancelled(&'a str),
+    /// The steps on these nodes are not retried any more.
+    Stuck(&'a [NodeName]),
+    DeadlineExceeded(&'a Round),
+}
+
+/// Ends the running operation, and removes the state that no command could continue.
+pub async fn fail(cx: &mut Context, view: &View, failure: Failure<'_>) -> Result<(), Problem> {
+    let mut record = ClusterRecord::clone(&view.record);
+    let mut hint = None;
+    record
+        .active
+        .retain(|it| match operations::of(it).on_failure(view) {
+            OnFailure::Keep => true,
+            OnFailure::Discard => false,
+            OnFailure::DiscardWithHint(text) => {
+                hint = Some(text);
+                false
+            }
+        });
+    let (state, mut problem) = match failure {
+        Failure::Cancelled(who) => (OperationState::Cancelled, cancelled(view, &record, who)),
+        Failure::Stuck(nodes) => (OperationState::Failed, stuck(view, nodes)),
+        Failure::DeadlineExceeded(round) => (OperationState::Failed, waited(view, round)),
+    };
+    if let Some(hint) = hint {
+        problem.next = format!("{hint}\n{}", problem.next);
+    }
+    completion::end(cx, view, record, state, Some(problem)).await
+}
+
+/// Which nodes keep it from going on, and why.
+fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
+    let named = &nodes[..nodes.len().min(NAMED)];
+    let mut each: Vec<String> = named
+        .iter()
+        .map(|node| {
+            let known = view.facts.node(node);
+            let why = match view.facts.failed(node) {
+                Some(trouble) => trouble.last_error.clone(),
+                None => known.preflight_fatal.join("; "),
+            };
+            format!("{node}: {why}")
+        })
+        .collect();
+    let more = nodes.len() - named.len();
+    if more > 0 {
+        each.push(format!("and {more} more: quorate status"));
+    }
+    Problem::new(
+        "operation-failed",
+        format!("{} of the nodes failed", nodes.len()),
+    )
+    .at(named
+        .iter()
+        .map(|n| n.0.clone())
+        .collect::<Vec<_>>()
+        .join(", "))
+    .because(each.join("\n         "))
+    .next(again(&view.record))
+}
+
+/// What the operation waited for.
+fn waited(view: &View, round: &Round) -> Problem {
+    let mut nodes = Vec::new();
+    let mut reasons = BTreeSet::new();
+    for (node, progress) in &round.progress {
+        if progress.phase != Phase::Ready {
+            nodes.push(node.0.as_str());
+            reasons.insert(format!("{node}: {}", progress.detail));
+        } else if !progress.detail.is_empty() {
+            reasons.insert(progress.detail.clone());
+        }
+    }
+    let more = reasons.len().saturating_sub(NAMED);
+    let more = (more > 0).then(|| format!("and {more} more: quorate status"));
+    let reasons: Vec<String> = reasons.into_iter().take(NAMED).chain(more).collect();
+    nodes.truncate(NAMED);
+    Problem::new("operation-waited", "nothing has moved for too long")
+        .at(nodes.join(", "))
+        .because(reasons.join("\n         "))
+        .next(format!(
+            "{}\na machine that is gone for good: quorate node remove NAME --dead",
+            again(&view.record)
+        ))
+}
+
+/// On an operator's word, with what is left to do for somebody.
+fn cancelled(view: &View, after: &ClusterRecord, who: &str) -> Problem {
+    let next = match conflict_after(after) {
+        Some(problem) => problem.next,
+        None => "finished steps stay, and are not repeated if it is asked for again\na node that is not to join after all: quorate node remove NAME"
+            .to_owned(),
+    };
+    let stopped = view.facts.troubles.iter().filter(|it| it.permanent);
+    let stopped = stopped.map(|it| {
+        format!(
+            "{}: not finished: {}",
+            it.subject,
+            it.kind.properties().description
+        )
+    });
+    Problem::new("operation-cancelled", format!("cancelled by {who}"))
+        .at(view.record.name.clone())
+        .because(stopped.take(NAMED).collect::<Vec<_>>().join("\n         "))
+        .next(next)
+}
+
+/// How the operator goes on after an operation that failed.
+fn again(record: &ClusterRecord) -> String {
+    match conflict_after(record) {
+        Some(problem) => format!("correct what is named, then: {}", problem.next),
+        None => "correct what is named, then apply the file again; finished steps are not repeated"
+            .to_owned(),
+    }
+}
+
+/// The error that other requests will get once the running operation has ended.
+fn conflict_after(record: &ClusterRecord) -> Option<Problem> {
+    operations::conflict(&ClusterRecord {
+        operation: None,
+        ..record.clone()
+    })
+}

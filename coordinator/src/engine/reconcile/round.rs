@@ -1,0 +1,209 @@
+//! One round of a cluster's loop: observe, let the planner decide, advance the active operation, and start the steps.
+
+use super::deadline::ProgressDeadline;
+use super::failure::{self, Failure};
+use crate::engine::controllers::bookkeeping;
+use crate::engine::controllers::maintenance::Maintenance;
+use crate::engine::controllers::purge::Purge;
+use crate::engine::events::progress::ProgressReporter;
+use crate::engine::execute::context::Context;
+use crate::engine::execute::interrupt::Interrupts;
+use crate::engine::execute::{delivery, dispatch, failures, membership};
+use crate::engine::observe::pace::FRESH_AT_WORK_MS;
+use crate::engine::observe::view::View;
+use crate::engine::operations;
+use crate::engine::operations::apply::advance;
+use crate::engine::operations::operation::Effect;
+use crate::engine::shared::Shared;
+use crate::engine::shared::inbox::LoopEvent;
+use crate::engine::state::records::COORDINATOR;
+use quorate_planner::model::{ChangeKind, Membership, NodeName, Outcome, SideStep, Time};
+use quorate_planner::round::Round;
+use quorate_proto::v1::Problem;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+/// A round that changed something is followed by another at once, at most this often before events are read again.
+const ROUNDS_AT_ONCE: usize = 8;
+
+/// The state that the loop keeps between rounds.
+pub struct Reconciler {
+    pub cx: Context,
+    /// The processor time that the last rounds took to observe and decide. Waiting for the disk does not count.
+    pub busy: Duration,
+    interrupts: Interrupts,
+    deadline: ProgressDeadline,
+    purge: Purge,
+    maintenance: Maintenance,
+}
+
+impl Reconciler {
+    pub fn new(shared: &Arc<Shared>, cluster: &str, inbox: mpsc::Sender<LoopEvent>) -> Self {
+        Reconciler {
+            cx: Context::new(shared, cluster, inbox),
+            busy: Duration::ZERO,
+            interrupts: Interrupts::default(),
+            deadline: ProgressDeadline::default(),
+            purge: Purge::default(),
+            maintenance: Maintenance::default(),
+        }
+    }
+
+    /// Runs rounds until one changes nothing.
+    pub async fn reconcile(&mut self) -> Result<(), Problem> {
+        self.busy = Duration::ZERO;
+        for _ in 0..ROUNDS_AT_ONCE {
+            let cx = &mut self.cx;
+            let begun = Instant::now();
+            let view = cx.look()?;
+            self.busy += begun.elapsed();
+            let Some(mut view) = view else {
+                return Ok(());
+            };
+            delivery::redeliver(cx, &view, &mut self.interrupts);
+            self.interrupts.send(&cx.shared, &view);
+            if record_observations(cx, &view).await? {
+                continue;
+            }
+            cx.pacer.set_pace(&cx.shared, &view);
+            failures::give_up_lost(cx, &mut view).await?;
+            let begun = Instant::now();
+            let round = (cx.shared.decide)(&view.facts, &view.intent, view.now);
+            self.busy += begun.elapsed();
+            if !self.act(&view, &round).await? {
+                return Ok(());
+            }
+            self.deadline = ProgressDeadline::default();
+        }
+        Ok(())
+    }
+
+    /// Returns whether something changed that the next round should see at once.
+    async fn act(&mut self, view: &View, round: &Round) -> Result<bool, Problem> {
+        report_progress(&mut self.cx, view, round);
+        if self.advance(view, round).await? {
+            return Ok(true);
+        }
+        let mut changed = false;
+        if allowed_membership(view, &round.membership) {
+            changed |= membership::carry_out(&mut self.cx, view, &round.membership).await?;
+        }
+        let allowed = |step: &&SideStep| {
+            view.begins()
+                || (step.is_allowed_at_rest(view.intent.distribution) && !is_cancelled(view, step))
+        };
+        let at_rest = round.dead.asks.iter().filter(|_| view.operation.is_none());
+        let steps: Vec<_> = round.side.iter().filter(allowed).chain(at_rest).collect();
+        changed |= dispatch::start(&mut self.cx, view, &steps).await?;
+        if view.operation.is_some() && !changed {
+            self.end_if_over(view, round).await?;
+        }
+        Ok(changed)
+    }
+
+    /// Runs the controllers and advances the active operation. Returns whether the record changed.
+    async fn advance(&mut self, view: &View, round: &Round) -> Result<bool, Problem> {
+        let shared = Arc::clone(&self.cx.shared);
+        let admission =
+            operations::admission(&shared, COORDINATOR, |shared, name| shared.wake(name));
+        if let Some(node) = &round.dead.purge {
+            self.purge.run(&admission, view, node).await?;
+        }
+        if bookkeeping::record_caught_up(&self.cx, view).await? {
+            return Ok(true);
+        }
+        let Some(operation) = operations::current(&view.record) else {
+            return self.maintenance.start_due(&admission, view).await;
+        };
+        let effect = operation
+            .advance(&mut self.cx, view, &round.operation)
+            .await?;
+        if effect == Effect::ClusterDeleted {
+            // A new cluster with the same name can be created at any time.
+            *self = Reconciler::new(&shared, &self.cx.cluster, self.cx.inbox.clone());
+        }
+        Ok(effect != Effect::Unchanged)
+    }
+
+    async fn end_if_over(&mut self, view: &View, round: &Round) -> Result<(), Problem> {
+        let overdue = self.deadline.is_over(view, round);
+        let failure = match (&round.outcome, view.cancelled_by()) {
+            (Outcome::Settled, _) => return advance::settled(&mut self.cx, view).await,
+            (Outcome::Stuck(_) | Outcome::Working, Some(who)) if overdue => Failure::Cancelled(who),
+            (Outcome::Stuck(nodes), None) => Failure::Stuck(nodes),
+            (Outcome::Working, None) if overdue => Failure::DeadlineExceeded(round),
+            (Outcome::Stuck(_), Some(_)) | (Outcome::Working, _) => return Ok(()),
+        };
+        if view.ordered_by() == COORDINATOR {
+            self.maintenance.back_off(view.now);
+            if view.record.active.removal().is_some() {
+                self.purge.back_off();
+            }
+        }
+        failure::fail(&mut self.cx, view, failure).await
+    }
+}
+
+/// Stores what the nodes report, before the planner decides. Returns whether the record changed.
+async fn record_observations(cx: &mut Context, view: &View) -> Result<bool, Problem> {
+    if bookkeeping::record_nodes(cx, view).await? {
+        return Ok(true);
+    }
+    if let Some(operation) = operations::current(&view.record)
+        && operation.before_round(cx, view).await?
+    {
+        return Ok(true);
+    }
+    bookkeeping::record_formed(cx, view).await
+}
+
+/// Without an operation a change under way is brought to its end, and what is left over is removed; nothing new begins. Of a cancelled one
+/// nothing begins at all: what it was to remove may look like something left over.
+fn allowed_membership(view: &View, membership: &Membership) -> bool {
+    match membership {
+        Membership::Begin(change, _) => {
+            let leftover = [ChangeKind::DropGhost, ChangeKind::DropStray];
+            view.begins() || (view.operation.is_none() && leftover.contains(&change.kind))
+        }
+        Membership::Continue(_)
+        | Membership::Complete(_)
+        | Membership::Abandon(_)
+        | Membership::Release(_) => true,
+        Membership::Settled | Membership::Underway(..) | Membership::Wait(_) => true,
+    }
+}
+
+/// The node stays that was to leave, and what goes on at rest goes on for all others.
+fn is_cancelled(view: &View, step: &SideStep) -> bool {
+    let brings_back = matches!(step, SideStep::StartNode { .. });
+    view.cancelled_by().is_some() && !brings_back && view.intent.is_leaving(step.nodes().1)
+}
+
+/// What all nodes do, whenever one has changed for longer than a moment.
+fn report_progress(cx: &mut Context, view: &View, round: &Round) {
+    let Some(operation) = &view.operation else {
+        return;
+    };
+    if cx.reporter.operation != operation.id {
+        cx.shared.operation_events.end(&cx.reporter.operation);
+        cx.reporter = ProgressReporter::of(&operation.id);
+    }
+    if cx.reporter.is_empty() && awaits_first_reports(view, Time(operation.started_ms)) {
+        return;
+    }
+    if let Some(nodes) = cx.reporter.take(&round.progress, view.now) {
+        cx.shared.operation_events.state(&operation.info(), nodes);
+    }
+}
+
+/// Idle agents report less often than an operation requires. Until they have answered the request for faster reports, connected
+/// nodes look disconnected and ready nodes look as if they had not joined.
+fn awaits_first_reports(view: &View, started: Time) -> bool {
+    view.now.since(started) < FRESH_AT_WORK_MS
+        && view.agents.iter().any(|(name, agent)| {
+            let marks = &view.facts.node(&NodeName(name.clone())).marks;
+            agent.connected && agent.reported_ms <= started.0 && marks.known().is_none()
+        })
+}

@@ -1,0 +1,62 @@
+//! Routes each event from an agent to the request that waits for it, or to the loop of the node's cluster.
+
+use crate::engine::agents::AgentEvent;
+use crate::engine::shared::Shared;
+use crate::engine::shared::inbox::LoopEvent;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// Events that wait for one loop, beyond which those are dropped that may be.
+const DROPPABLE: usize = 4_096;
+
+pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<AgentEvent>>) {
+    while let Some(event) = events.recv().await {
+        let (node, event) = match event.into() {
+            AgentEvent::Connected(node, share) => (node.clone(), LoopEvent::Connected(node, share)),
+            AgentEvent::Disconnected(node) | AgentEvent::Reported(node) => (node, LoopEvent::Wake),
+            AgentEvent::Progress(node, progress) => {
+                (node.clone(), LoopEvent::Progress(node, progress))
+            }
+            AgentEvent::Done(node, done, at_ms, share) => {
+                let id = done
+                    .result
+                    .as_ref()
+                    .map(|r| r.id.clone())
+                    .unwrap_or_default();
+                match shared.answer(&node, *done) {
+                    None => {
+                        shared.acknowledge(&node, &id);
+                        continue;
+                    }
+                    Some(done) => (
+                        node.clone(),
+                        LoopEvent::Done(node, Box::new(done), at_ms, share),
+                    ),
+                }
+            }
+        };
+        let Some(inbox) = shared
+            .cluster_of(&node)
+            .and_then(|cluster| shared.inbox(&cluster))
+        else {
+            // A result that no loop waits for: the node left its cluster. It need not be kept.
+            if let LoopEvent::Done(node, done, ..) = event {
+                let id = done.result.map(|r| r.id).unwrap_or_default();
+                shared.acknowledge(&node, &id);
+            }
+            continue;
+        };
+        match event {
+            LoopEvent::Wake | LoopEvent::Progress(..) => {
+                // The rest is kept for what has to be waited for, which holds up all other clusters.
+                if inbox.max_capacity() - inbox.capacity() < DROPPABLE {
+                    let _ = inbox.try_send(event);
+                }
+            }
+            LoopEvent::Connected(..) | LoopEvent::Done(..) | LoopEvent::Fetched(..) => {
+                // Fails if the cluster was forgotten just now.
+                let _ = inbox.send(event).await;
+            }
+        }
+    }
+}

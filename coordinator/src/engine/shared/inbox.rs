@@ -1,0 +1,55 @@
+//! The events that a cluster's loop receives.
+
+use crate::sessions::Share;
+use quorate_planner::model::SideStep;
+use quorate_proto::v1::{Finding, OrderDone, OrderProgress, Problem};
+use std::fmt;
+
+#[derive(Debug)]
+pub enum LoopEvent {
+    Wake,
+    Connected(String, Share),
+    Progress(String, OrderProgress),
+    /// With the time when it came, in Unix milliseconds.
+    Done(String, Box<OrderDone>, u64, Share),
+    /// What steps need of other nodes came, or did not.
+    Fetched(Vec<Fetched>),
+}
+
+impl LoopEvent {
+    /// Whether the next round may come a moment later.
+    pub fn may_wait(&self) -> bool {
+        match self {
+            LoopEvent::Wake | LoopEvent::Progress(..) | LoopEvent::Connected(..) => true,
+            LoopEvent::Done(..) | LoopEvent::Fetched(..) => false,
+        }
+    }
+
+    pub fn looks_at_orders(&self) -> bool {
+        match self {
+            LoopEvent::Connected(..) => true,
+            LoopEvent::Wake
+            | LoopEvent::Progress(..)
+            | LoopEvent::Fetched(..)
+            | LoopEvent::Done(..) => false,
+        }
+    }
+}
+
+/// What members gave for a step.
+#[derive(Default)]
+pub struct Prerequisites {
+    pub sealed: Vec<u8>,
+    pub findings: Vec<Finding>,
+}
+
+impl fmt::Debug for Prerequisites {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Prerequisites")
+            .field("findings", &self.findings)
+            .finish_non_exhaustive()
+    }
+}
+
+/// None: nobody was asked, and a round decides anew.
+pub type Fetched = (SideStep, Option<Result<Prerequisites, Problem>>);

@@ -1,0 +1,217 @@
+//! Derives the desired state from a cluster record, including the completion markers that each node should report.
+
+use super::records::ClusterRecord;
+use crate::spec::file::Mode;
+use crate::spec::{Spec, SpecNode};
+use quorate_planner::model::{
+    Address, Balancing, Digest, Distribution, EndpointIntent, Intent, NodeIntent, NodeName, Wants,
+};
+use quorate_proto::kubeadm::first_service;
+use quorate_proto::v1::Endpoint;
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
+
+pub fn intent(record: &ClusterRecord) -> Intent {
+    let spec = &record.spec;
+    let kubeadm = spec.is_kubeadm();
+    let mut alike = Alike {
+        cluster: to_raw_value(&spec.cluster).unwrap_or_default(),
+        installs: BTreeMap::new(),
+    };
+    Intent {
+        distribution: if kubeadm {
+            Distribution::Kubeadm
+        } else {
+            Distribution::Etcd
+        },
+        balancing: match spec.mode {
+            Mode::None | Mode::External | Mode::Managed if record.external => Balancing::External,
+            Mode::None => Balancing::None,
+            Mode::External => Balancing::External,
+            Mode::Managed => Balancing::Managed,
+        },
+        nodes: spec
+            .nodes
+            .iter()
+            .map(|node| node_intent(record, node, &mut alike))
+            .collect(),
+        manifests: (kubeadm && !spec.manifests.is_empty())
+            .then(|| digest(&spec.manifests))
+            .filter(|it| record.applied.as_ref() != Some(&it.0)),
+        endpoint: EndpointIntent {
+            address: address(spec.cluster.endpoint.as_ref()),
+            extra_names: spec.cluster.extra_names.iter().cloned().collect(),
+            service: first_service(&spec.cluster.service_subnet)
+                .filter(|_| kubeadm)
+                .map(|ip| ip.to_string()),
+        },
+        operation: record.active.current().cloned(),
+        suspended_rotation: record.active.suspended_rotation().cloned(),
+        dead_nodes: spec.dead_nodes.clone(),
+
+        storage: spec.storage.is_some(),
+
+        orphans_after_ms: spec.orphans_after_ms,
+    }
+}
+
+pub fn address(endpoint: Option<&Endpoint>) -> Address {
+    let endpoint = endpoint.cloned().unwrap_or_default();
+    Address {
+        // A port beyond 16 bits is refused where it comes in.
+        port: u16::try_from(endpoint.port).unwrap_or_default(),
+        host: endpoint.host,
+    }
+}
+
+pub fn endpoint(address: &Address) -> Endpoint {
+    Endpoint {
+        host: address.host.clone(),
+        port: address.port.into(),
+    }
+}
+
+/// What is the same for thousands of nodes, and most of what their digests are made of.
+struct Alike {
+    cluster: Box<RawValue>,
+    /// By the roles.
+    installs: BTreeMap<(bool, bool, bool), Digest>,
+}
+
+fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut Alike) -> NodeIntent {
+    let (spec, config) = (&record.spec, &node.config);
+    let balancer = config.load_balancer;
+    let listens = balancer.then_some((spec.stats_port, &spec.frontends));
+    let roles = (config.member, config.worker, balancer);
+    let install = alike.installs.entry(roles).or_insert_with(|| {
+        let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
+        let packages = packages(spec, node);
+        digest(&(
+            distribution,
+            version,
+            roles,
+            packages,
+            &spec.containerd,
+            &spec.apt,
+        ))
+    });
+    NodeIntent {
+        name: NodeName(config.name.clone()),
+        address: config.address.clone(),
+        member: config.member,
+        worker: config.worker,
+        balancer: config.load_balancer,
+        peer_url: node.peer_url(),
+        zone: (!config.zone.is_empty()).then(|| config.zone.clone()),
+        wants: Wants {
+            // Another cluster of the same file finds the machine as the first one left it.
+            preflight: digest(&(&record.id, &alike.cluster, config, listens)),
+            install: install.clone(),
+            images: Digest(record.images.clone()),
+            configure: configure_digest(record, node),
+        },
+    }
+}
+
+/// The completion marker of a step that a node runs once for its cluster.
+pub fn once(record: &ClusterRecord, node: &NodeName) -> String {
+    digest(&(&record.id, &node.0)).0
+}
+
+/// The completion marker of a control plane's preparation, which is repeated if `kubernetes.config` changes before the node has joined.
+pub fn prepared(record: &ClusterRecord, node: &NodeName) -> String {
+    match record.spec.is_kubeadm() {
+        true => digest(&(&record.id, &node.0, &record.spec.cluster.kubeadm_documents)).0,
+        false => once(record, node),
+    }
+}
+
+/// A marker that an earlier release wrote does not identify the configuration, and counts as current.
+pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> bool {
+    marker != prepared(record, node) && marker != once(record, node)
+}
+
+/// Labels, taints and zone of a Kubernetes node; nothing to do where there are none.
+fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
+    let (spec, config) = (&record.spec, &node.config);
+    let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
+    let kubernetes = spec.is_kubeadm() && (config.member || config.worker);
+    let wanted = (&config.labels, &config.taints, &config.zone);
+    (kubernetes && any).then(|| match record.remembered.get(&config.name) {
+        None => digest(&wanted),
+        Some(left) => digest(&(wanted, left)),
+    })
+}
+
+/// Kubernetes' programs, as packages or by themselves.
+pub const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
+
+/// Debian packages that a node's roles need. kubeadm, kubelet and kubectl come as binaries or packages: see `lower`.
+pub fn packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
+    let mut packages = Vec::new();
+    if node.config.load_balancer {
+        packages.push("haproxy");
+    }
+    if spec.is_kubeadm() && (node.config.member || node.config.worker) {
+        packages.extend([
+            "containerd",
+            "containernetworking-plugins",
+            "conntrack",
+            "ethtool",
+            "iptables",
+            "socat",
+        ]);
+    }
+    if !spec.is_kubeadm() && node.config.member {
+        packages.extend(["etcd-server", "etcd-client"]);
+    }
+    packages
+}
+
+/// What a node is to have that may be among the artifacts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Needs {
+    /// Of the machine; empty: not known, or any.
+    pub architecture: String,
+    /// "socat", or "kubelet=1.33.13" where the version matters. Kubernetes' programs too, which may come in either form.
+    pub packages: Vec<String>,
+    pub programs: Vec<String>,
+    pub images: bool,
+}
+
+pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> Needs {
+    let kubernetes = spec.is_kubeadm() && (node.config.member || node.config.worker);
+    let asked = |name: &&str| in_version(spec, name);
+    let programs: &[&str] = if kubernetes { &PROGRAMS } else { &[] };
+    let programs: Vec<String> = programs.iter().map(asked).collect();
+    let mut packages: Vec<String> = packages(spec, node).iter().map(asked).collect();
+    packages.extend_from_slice(&programs);
+    Needs {
+        architecture: architecture.to_owned(),
+        packages,
+        programs,
+        images: kubernetes,
+    }
+}
+
+/// As artifacts are asked for: with the cluster's version where a package or program follows that.
+pub fn in_version(spec: &Spec, name: &str) -> String {
+    let version = spec.cluster.version.trim_start_matches('v');
+    let follows = if spec.is_kubeadm() {
+        PROGRAMS.contains(&name)
+    } else {
+        name.starts_with("etcd-")
+    };
+    match follows && !version.is_empty() {
+        true => format!("{name}={version}"),
+        false => name.to_owned(),
+    }
+}
+
+pub fn digest(value: &impl Serialize) -> Digest {
+    // Serializing our own types to memory cannot fail; if it did, an empty digest never equals a node's mark.
+    let bytes = serde_json::to_vec(value).unwrap_or_default();
+    Digest(hex::encode(&Sha256::digest(bytes)[..16]))
+}

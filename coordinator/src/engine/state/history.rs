@@ -1,0 +1,365 @@
+//! Stores the steps of each operation for `quorate operation show`. A step is written in the same transaction as its
+//! result, and is deleted with its operation. Only the loop of the operation's cluster writes steps.
+
+#[cfg(test)]
+mod tests;
+
+use super::errors::stored;
+use super::records::{OperationRecord, OrderRecord};
+use crate::store::{FINISHED_OPERATIONS_KEPT, Key, Kind, Prefix, Store, Transaction};
+use quorate_planner::model::{StepKind, Time};
+use quorate_proto::v1::{
+    OperationStep, OrderResult, OrderStatus, Problem, Severity, ShowOperationResponse,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Steps that are kept of one operation, and running steps that are shown. Forming a cluster takes about seven steps for each node.
+const STEPS_KEPT: usize = 200;
+/// Failed tries among them: the first half and the last half.
+const FAILURES_KEPT: usize = 30;
+/// Bytes of a failure's cause, and of each of its other parts.
+const CAUSE_BYTES: usize = 3_000;
+const PART_BYTES: usize = 500;
+/// More than are kept, before the oldest are looked for: they are read for that.
+const FORGOTTEN_TOGETHER: usize = 50;
+/// What a promotion answers while the learner is not ready: asked again as long as the joiner lives.
+const NOT_YET: [&str; 3] = ["learner-not-ready", "learner-not-started", "order-timeout"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Outcome {
+    Running,
+    Succeeded,
+    /// The step asked whether something is ready, and is repeated until it is.
+    NotReady,
+    Failed,
+    Refused,
+    Interrupted,
+    /// No result came.
+    Lost,
+}
+
+impl Outcome {
+    fn word(self) -> &'static str {
+        match self {
+            Outcome::Running => "running",
+            Outcome::Succeeded => "succeeded",
+            Outcome::NotReady => "not-ready",
+            Outcome::Failed => "failed",
+            Outcome::Refused => "refused",
+            Outcome::Interrupted => "interrupted",
+            Outcome::Lost => "lost",
+        }
+    }
+
+    fn is_failure(self) -> bool {
+        !matches!(
+            self,
+            Outcome::Running | Outcome::Succeeded | Outcome::NotReady
+        )
+    }
+}
+
+/// One try of a step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Step {
+    #[serde(skip)]
+    operation: String,
+    step: StepKind,
+    /// The order's ID and kind. Both are empty if the step failed outside of an order.
+    order: String,
+    kind: String,
+    node: String,
+    /// The node that ran the order. A control plane runs some orders for other nodes.
+    on: String,
+    started_ms: u64,
+    finished_ms: u64,
+    outcome: Outcome,
+    attempt: u32,
+    problem: Option<Problem>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct History {
+    /// In the order in which they finished.
+    steps: Vec<Step>,
+    omitted: u32,
+}
+
+impl Step {
+    fn running(pending: &OrderRecord) -> Self {
+        let action = pending.order.action.as_ref();
+        Step {
+            operation: pending.order.operation.clone(),
+            step: pending.step,
+            order: pending.order.id.clone(),
+            kind: action.map_or("", |action| action.kind()).to_owned(),
+            node: pending.subject.clone(),
+            on: pending.on.clone(),
+            started_ms: pending.sent_ms,
+            finished_ms: 0,
+            outcome: Outcome::Running,
+            attempt: 1,
+            problem: None,
+        }
+    }
+
+    pub fn finished(pending: &OrderRecord, result: &OrderResult, now: Time) -> Self {
+        let problem = problem_of(result);
+        let not_ready = pending.step == StepKind::CheckStorage
+            || (problem.as_ref()).is_some_and(|it| is_not_yet(pending.step, it));
+        let outcome = match result.status() {
+            OrderStatus::Succeeded if problem.is_none() => Outcome::Succeeded,
+            OrderStatus::Failed if not_ready => Outcome::NotReady,
+            OrderStatus::Succeeded | OrderStatus::Failed | OrderStatus::Unspecified => {
+                Outcome::Failed
+            }
+            OrderStatus::Refused => Outcome::Refused,
+            OrderStatus::Interrupted => Outcome::Interrupted,
+        };
+        Step {
+            finished_ms: now.0,
+            outcome,
+            problem: problem.map(bounded),
+            ..Step::running(pending)
+        }
+    }
+
+    pub fn lost(pending: &OrderRecord, now: Time) -> Self {
+        let what = format!("{} did not report a result", pending.on);
+        Step {
+            finished_ms: now.0,
+            outcome: Outcome::Lost,
+            problem: Some(Problem::new("order-lost", what)),
+            ..Step::running(pending)
+        }
+    }
+
+    /// A step that failed outside of an order of its own.
+    pub fn failed(
+        operation: Option<&OperationRecord>,
+        step: StepKind,
+        node: &str,
+        problem: Problem,
+        now: Time,
+    ) -> Self {
+        Step {
+            operation: operation.map(|it| it.id.clone()).unwrap_or_default(),
+            step,
+            order: String::new(),
+            kind: String::new(),
+            node: node.to_owned(),
+            on: node.to_owned(),
+            started_ms: now.0,
+            finished_ms: now.0,
+            outcome: Outcome::Failed,
+            attempt: 1,
+            problem: Some(bounded(problem)),
+        }
+    }
+
+    fn log(&self) {
+        if !self.order.is_empty() {
+            let reason = self.problem.as_ref().map(Problem::reason);
+            tracing::info!(
+                operation = %self.operation,
+                order = %self.order,
+                node = %self.on,
+                subject = %self.node,
+                kind = %self.kind,
+                outcome = %self.outcome.word(),
+                duration_ms = self.finished_ms.saturating_sub(self.started_ms),
+                reason,
+                "order finished"
+            );
+        }
+    }
+
+    fn wire(self) -> OperationStep {
+        OperationStep {
+            node: self.node,
+            ran_on: self.on,
+            action: self.kind,
+            description: self.step.properties().description.to_owned(),
+            outcome: self.outcome.word().to_owned(),
+            attempt: self.attempt,
+            started_unix_ms: self.started_ms as i64,
+            finished_unix_ms: self.finished_ms as i64,
+            problem: self.problem,
+            order: self.order,
+        }
+    }
+}
+
+impl History {
+    /// An operation of an earlier release has none. A history that cannot be read must not stop its cluster, so it starts again.
+    fn load(store: &Store, operation: &str) -> Self {
+        let history = store.read(&Key::history(operation));
+        history.ok().flatten().unwrap_or_default()
+    }
+
+    /// The position of the previous try of this step, if that did not succeed.
+    fn previous_try(&self, step: &Step) -> Option<usize> {
+        let same = |it: &Step| it.step == step.step && it.node == step.node;
+        let position = self.steps.iter().rposition(same)?;
+        (self.steps[position].outcome != Outcome::Succeeded).then_some(position)
+    }
+
+    fn push(&mut self, mut step: Step) {
+        if let Some(position) = self.previous_try(&step) {
+            let previous = &self.steps[position];
+            step.attempt = previous.attempt.saturating_add(1);
+            // A wait of many tries is one entry.
+            if previous.outcome == Outcome::NotReady {
+                step.started_ms = self.steps.remove(position).started_ms;
+            }
+        }
+        self.steps.push(step);
+        let positions = |failed: bool| {
+            let all = self.steps.iter().enumerate();
+            all.filter_map(move |(at, it)| (it.outcome.is_failure() == failed).then_some(at))
+        };
+        let surplus = if positions(true).count() > FAILURES_KEPT {
+            positions(true).nth(FAILURES_KEPT / 2)
+        } else if self.steps.len() > STEPS_KEPT {
+            positions(false).next()
+        } else {
+            None
+        };
+        if let Some(position) = surplus {
+            self.steps.remove(position);
+            self.omitted = self.omitted.saturating_add(1);
+        }
+    }
+}
+
+/// Logs the steps and adds them to the histories of their operations. Call it at most once for each transaction.
+pub fn record(
+    store: &Store,
+    transaction: Transaction,
+    steps: impl IntoIterator<Item = Step>,
+) -> Transaction {
+    let mut histories: BTreeMap<String, History> = BTreeMap::new();
+    for step in steps {
+        step.log();
+        // Orders that the coordinator gives at rest belong to no operation.
+        if store
+            .revision_of(&Key::operation(&step.operation))
+            .is_some()
+        {
+            let history = histories.entry(step.operation.clone());
+            let history = history.or_insert_with_key(|id| History::load(store, id));
+            history.push(step);
+        }
+    }
+    let put =
+        |all: Transaction, (id, history): (String, History)| all.put(Key::history(&id), &history);
+    histories.into_iter().fold(transaction, put)
+}
+
+/// Read `pending` before calling this, so that an order that finishes in between is in the history.
+pub fn show(
+    store: &Store,
+    operation: &OperationRecord,
+    pending: &[OrderRecord],
+) -> ShowOperationResponse {
+    let id = operation.id.as_str();
+    let mut history = History::load(store, id);
+    let running = pending.iter().filter(|it| it.order.operation == id);
+    let mut running: Vec<Step> = running.map(Step::running).collect();
+    running.retain(|step| history.steps.iter().all(|it| it.order != step.order));
+    let omitted = u32::try_from(running.len().saturating_sub(STEPS_KEPT)).unwrap_or(u32::MAX);
+    running.truncate(STEPS_KEPT);
+    for step in &mut running {
+        let previous = history.previous_try(step);
+        step.attempt += previous.map_or(0, |at| history.steps[at].attempt);
+    }
+    if history.steps.is_empty() {
+        history.steps = from_troubles(operation);
+    }
+    history.steps.extend(running);
+    history.steps.sort_by_key(|step| step.started_ms);
+    ShowOperationResponse {
+        operation: Some(operation.info()),
+        steps: history.steps.into_iter().map(Step::wire).collect(),
+        omitted_steps: history.omitted.saturating_add(omitted),
+    }
+}
+
+/// Earlier releases recorded only the last failure of each step, without a time.
+fn from_troubles(operation: &OperationRecord) -> Vec<Step> {
+    let troubles = operation.troubles.iter().take(FAILURES_KEPT);
+    let steps = troubles.map(|trouble| {
+        let problem = Problem::new("order-failed", &trouble.last_error);
+        Step {
+            attempt: trouble.attempts,
+            ..Step::failed(None, trouble.kind, &trouble.subject.0, problem, Time(0))
+        }
+    });
+    steps.collect()
+}
+
+/// A preflight succeeds as an order even if it finds the node unfit.
+fn problem_of(result: &OrderResult) -> Option<Problem> {
+    if result.status() != OrderStatus::Succeeded {
+        let unknown = || Problem::new("order-failed", "the order failed");
+        let problem = result.problem.clone().unwrap_or_else(unknown);
+        let lines = std::iter::once(&problem.cause).chain(&result.log_tail);
+        let lines: Vec<&str> = lines.map(String::as_str).collect();
+        let cause = lines.join("\n").trim().to_owned();
+        return Some(problem.because(cause));
+    }
+    let findings = result.findings.iter();
+    let fatal: Vec<String> = findings
+        .filter(|finding| finding.severity() == Severity::Fatal)
+        .map(|it| format!("{}: {}", it.name, it.problem.clone().unwrap_or_default()))
+        .collect();
+    let problem = || Problem::new("checks-failed", "the node did not pass its checks");
+    (!fatal.is_empty()).then(|| problem().because(fatal.join("\n")))
+}
+
+fn bounded(mut problem: Problem) -> Problem {
+    shorten(&mut problem.cause, CAUSE_BYTES);
+    for part in [
+        &mut problem.code,
+        &mut problem.what,
+        &mut problem.r#where,
+        &mut problem.next,
+    ] {
+        shorten(part, PART_BYTES);
+    }
+    problem
+}
+
+/// Removes the middle, because a program's reason for exiting is in its last lines.
+fn shorten(text: &mut String, bytes: usize) {
+    if text.len() > bytes {
+        let boundary = |from| (from..text.len()).find(|at| text.is_char_boundary(*at));
+        let start = boundary(bytes / 3).unwrap_or(text.len());
+        let end = boundary(text.len() - 2 * bytes / 3).unwrap_or(text.len());
+        text.replace_range(start..end, " [...] ");
+    }
+}
+
+/// Whether a failure only means that the step is to be repeated.
+pub fn is_not_yet(step: StepKind, problem: &Problem) -> bool {
+    step == StepKind::PromoteMember && NOT_YET.contains(&problem.code.as_str())
+}
+
+/// Adds to a transaction what removes the oldest of the operations that have ended, once there are more than are kept.
+pub fn prune_operations(store: &Store, transaction: Transaction) -> Result<Transaction, Problem> {
+    let all = Prefix::all(Kind::Operation);
+    if store.revisions(&all).len() < FINISHED_OPERATIONS_KEPT + FORGOTTEN_TOGETHER {
+        return Ok(transaction);
+    }
+    let ended = |operation: &OperationRecord| operation.finished_ms != 0;
+    let old = store.surplus(&all, FINISHED_OPERATIONS_KEPT, ended);
+    let keys = old.map_err(stored)?.into_iter();
+    Ok(keys.fold(transaction, |transaction, id| {
+        transaction
+            .delete(Key::operation(&id))
+            .delete(Key::history(&id))
+    }))
+}

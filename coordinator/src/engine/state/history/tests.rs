@@ -1,0 +1,111 @@
+use super::*;
+use crate::engine::api::EngineApi;
+use crate::engine::testing::World;
+use crate::engine::tests::{apply, end, start};
+use std::sync::Arc;
+
+const FILE: &str =
+    "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
+
+fn step(node: &str, outcome: Outcome, at_ms: u64) -> Step {
+    let problem = Problem::new("failed", "it failed");
+    Step {
+        outcome,
+        ..Step::failed(None, StepKind::Install, node, problem, Time(at_ms))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_tries_of_an_operation_that_succeeded_survive_a_restart() {
+    let world = World::new(&["n1"]);
+    world.state().nodes.get_mut("n1").unwrap().peer_away = 2;
+    let store = Arc::new(Store::in_memory());
+    let engine = start(&world, &store);
+    let (id, _) = apply(&engine, FILE.to_owned()).await.unwrap();
+    assert_eq!(end(&engine, &id).await.state.word(), "done");
+    engine.stop();
+
+    let shown = start(&world, &store).show_operation(&id).unwrap();
+    let steps = shown.steps.iter();
+    let steps: Vec<_> = steps
+        .map(|it| (&*it.action, &*it.outcome, it.attempt))
+        .collect();
+    let expected = [
+        ("preflight", "failed", 1),
+        ("preflight", "failed", 2),
+        ("preflight", "succeeded", 3),
+        ("install", "succeeded", 1),
+    ];
+    assert_eq!(steps[..4], expected);
+    let (first, second) = (&shown.steps[0], &shown.steps[1]);
+    let cause = &first.problem.as_ref().unwrap().cause;
+    assert!(cause.contains("n9 is not reachable"), "{cause}");
+    assert!(first.started_unix_ms <= first.finished_unix_ms);
+    assert!(first.finished_unix_ms < second.started_unix_ms);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operation_of_an_earlier_release_shows_its_last_failures() {
+    let store = Arc::new(Store::in_memory());
+    let record = serde_json::json!({
+        "id": "old", "cluster": "c", "kind": "apply", "state": "failed", "ordered_by": "admin/root",
+        "started_ms": 1, "finished_ms": 2, "problem": null, "rejected_calls": 0, "membership_held_ms": 0,
+        "troubles": [{
+            "subject": "n1", "kind": StepKind::Install, "attempts": 3, "last_error": "no space",
+            "retry_at": Time(2), "permanent": false,
+        }],
+    });
+    let put = Transaction::new().put(Key::operation("old"), &record);
+    store.commit(put).await.unwrap();
+    let engine = start(&World::new(&[]), &store);
+    let step = engine.show_operation("old").unwrap().steps.remove(0);
+    assert_eq!((&*step.node, step.attempt), ("n1", 3));
+    assert_eq!(step.problem.unwrap().what, "no space");
+    let unknown = engine.show_operation("other").unwrap_err();
+    assert_eq!(unknown.code, "not-found-operation");
+}
+
+#[test]
+fn a_full_history_keeps_its_first_and_last_failures() {
+    let mut history = History::default();
+    for number in 0..1_000 {
+        let outcome = match number < 100 {
+            true => Outcome::Failed,
+            false => Outcome::Succeeded,
+        };
+        history.push(step(&format!("w{number}"), outcome, number));
+    }
+    assert_eq!((history.steps.len(), history.omitted), (STEPS_KEPT, 800));
+    let failures = history.steps.iter().filter(|it| it.outcome.is_failure());
+    let failures: Vec<u64> = failures.map(|it| it.started_ms).collect();
+    assert_eq!(failures, (0..15).chain(85..100).collect::<Vec<_>>());
+    assert_eq!(history.steps.last().unwrap().node, "w999");
+}
+
+#[test]
+fn a_wait_of_many_tries_is_one_step() {
+    let mut history = History::default();
+    for at_ms in 1..=50 {
+        history.push(step("n2", Outcome::NotReady, at_ms));
+    }
+    history.push(step("n2", Outcome::Succeeded, 51));
+    let [only] = &history.steps[..] else {
+        panic!("{history:?}");
+    };
+    assert_eq!(
+        (only.started_ms, only.finished_ms, only.attempt),
+        (1, 51, 51)
+    );
+}
+
+#[test]
+fn a_long_cause_keeps_its_last_lines() {
+    let result = OrderResult {
+        status: OrderStatus::Failed.into(),
+        problem: Some(Problem::new("failed", "it failed").because("ü".repeat(50_000))),
+        log_tail: vec!["unknown flag".to_owned()],
+        ..OrderResult::default()
+    };
+    let cause = bounded(problem_of(&result).unwrap()).cause;
+    assert!(cause.len() < CAUSE_BYTES + 16 && cause.ends_with("ü\nunknown flag"));
+}

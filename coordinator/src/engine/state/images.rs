@@ -1,0 +1,329 @@
+//! Lists the images that a Kubernetes node needs and that no artifact contains. The node must already have them, or
+//! pull them from a registry.
+
+use super::artifacts::ArtifactChoice;
+use super::desired::{self, Needs};
+use crate::artifacts::compare_versions;
+use crate::spec::Spec;
+use crate::spec::images::full_name;
+use quorate_proto::kubeadm::documents::{Kind, parse};
+use quorate_proto::kubeadm::{is_image, tells_registries};
+use quorate_proto::v1::{ArtifactRef, NodeConfig};
+use serde_json::Value;
+
+/// kubeadm's.
+const REPOSITORY: &str = "registry.k8s.io";
+
+/// Names the image archives that the cluster's nodes are to have. Archives that an older release took in do not count, so that upgrading
+/// the coordinator changes no plan. Empty if there are no others.
+pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
+    let archives = artifacts.choose(&Needs {
+        images: spec.is_kubeadm(),
+        ..Needs::default()
+    });
+    let counted = archives.iter().filter(|it| it.sequence > 0);
+    let digests: Vec<&String> = counted.map(|it| &it.digest).collect();
+    match digests.is_empty() {
+        true => String::new(),
+        false => desired::digest(&digests).0,
+    }
+}
+
+pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec<String> {
+    if !spec.is_kubeadm() || !(node.member || node.worker) {
+        return Vec::new();
+    }
+    let held = || artifacts.iter().flat_map(|artifact| &artifact.images);
+    let mut missing = wanted(spec, node);
+    missing.push(sandbox(spec, artifacts));
+    missing.retain(|wanted| !held().any(|image| is_image(image, wanted)));
+    missing
+}
+
+/// Whether containerd will be told of registries by the file, which may lead it where a node alone does not get through.
+pub fn has_registries(spec: &Spec) -> bool {
+    let containerd = spec.containerd.iter();
+    containerd
+        .flat_map(|it| it.drop_ins.values())
+        .any(|settings| tells_registries(settings))
+}
+
+/// Versions that kubeadm chooses are left open: it is not there yet to be asked.
+fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
+    let user = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
+    let field = |path: &str| {
+        let cluster = user.iter().filter(|(kind, _)| *kind == Kind::Cluster);
+        cluster.filter_map(|(_, it)| it.pointer(path)).next_back()
+    };
+    let text = |path: &str| field(path).and_then(Value::as_str);
+    let runs = |part: &str| field(&format!("{part}/disabled")) != Some(&Value::Bool(true));
+    let repository = &*repository(spec);
+    let chosen = |part: &str, name: &str| {
+        let repository = text(&format!("{part}/imageRepository")).unwrap_or(repository);
+        // Its one image that is not directly below.
+        let below = match name == "coredns" && repository == REPOSITORY {
+            true => "coredns/",
+            false => "",
+        };
+        let tag = text(&format!("{part}/imageTag")).map(|tag| format!(":{tag}"));
+        format!("{repository}/{below}{name}{}", tag.unwrap_or_default())
+    };
+    let mut images = spec.images.clone();
+    let mut own = vec![];
+    if runs("/proxy") {
+        own.push("kube-proxy");
+    }
+    if runs("/dns") {
+        images.push(chosen("/dns", "coredns"));
+    }
+    if node.member {
+        own.extend([
+            "kube-apiserver",
+            "kube-controller-manager",
+            "kube-scheduler",
+        ]);
+        images.push(chosen("/etcd/local", "etcd"));
+    }
+    let version = &spec.cluster.version;
+    images.extend(own.iter().map(|it| format!("{repository}/{it}:{version}")));
+    images
+}
+
+fn repository(spec: &Spec) -> String {
+    let user = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
+    let cluster = user.iter().filter(|(kind, _)| *kind == Kind::Cluster);
+    let mut named = cluster.filter_map(|(_, it)| it["imageRepository"].as_str());
+    let named = named.next_back().filter(|it| !it.is_empty());
+    named.unwrap_or(REPOSITORY).to_owned()
+}
+
+/// Without a registry containerd's own default cannot be had, while the one that came with Kubernetes' images is there. Of several, it
+/// is the highest version under the cluster's `imageRepository`.
+pub fn pause_image(spec: &Spec, artifacts: &[ArtifactRef]) -> Option<String> {
+    let repository = repository(spec);
+    let images = artifacts.iter().flat_map(|artifact| &artifact.images);
+    let pauses = images.filter_map(|image| {
+        let (from, tag) = image.split_once("/pause:")?;
+        Some((from == repository, tag, image))
+    });
+    let best = pauses.max_by(|a, b| a.0.cmp(&b.0).then_with(|| compare_versions(a.1, b.1)));
+    best.map(|(_, _, image)| image.clone())
+}
+
+/// The pause image that containerd will run. Without a tag, the agent takes one that the node has, or kubeadm's.
+fn sandbox(spec: &Spec, artifacts: &[ArtifactRef]) -> String {
+    let named = spec.containerd.as_ref().map(|it| &it.sandbox_image);
+    named
+        .filter(|it| !it.is_empty())
+        .map(|it| full_name(it))
+        .or_else(|| pause_image(spec, artifacts))
+        .unwrap_or_else(|| format!("{}/pause", repository(spec)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::resolve::resolve;
+    use serde_json::json;
+    use std::collections::BTreeMap;
+
+    fn spec(config: &str) -> Spec {
+        let file = json!({
+            "name": "c", "distribution": "kubeadm", "version": "1.33.13",
+            "nodes": [
+                {"name": "cp", "address": "10.0.0.1", "roles": ["control-plane"]},
+                {"name": "w", "address": "10.0.0.2", "roles": ["worker"]},
+            ],
+            "kubernetes": {"config": config, "addons": ["cni.yaml"]},
+        });
+        let cni = "apiVersion: v1\nkind: Pod\nspec: {containers: [{image: 'quay.io/cni:v1'}]}";
+        let attachments = BTreeMap::from([("cni.yaml".to_owned(), cni.to_owned())]);
+        resolve(&file.to_string(), &attachments, &|_| None).expect("a right file")
+    }
+
+    fn archives(images: &[&str]) -> Vec<ArtifactRef> {
+        let archive = |image: &&str| ArtifactRef {
+            images: vec![(*image).to_owned()],
+            ..ArtifactRef::default()
+        };
+        images.iter().map(archive).collect()
+    }
+
+    #[test]
+    fn a_drop_in_may_tell_of_registries() {
+        const MIRRORS: &str = "[plugins.'io.containerd.cri.v1.images'.registry]";
+        let mut spec = spec("");
+        assert!(!has_registries(&spec));
+        let containerd = spec.containerd.get_or_insert_default();
+        let drop_in = ("mirrors".to_owned(), MIRRORS.to_owned());
+        containerd.drop_ins.extend([drop_in]);
+        assert!(has_registries(&spec));
+    }
+
+    #[test]
+    fn each_role_lacks_what_no_artifact_holds() {
+        const CLUSTER: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n";
+        const ALL: [&str; 8] = [
+            "quay.io/cni:v1",
+            "registry.k8s.io/coredns/coredns:v1.12.0",
+            "registry.k8s.io/etcd:3.5.24-0",
+            "registry.k8s.io/kube-proxy:v1.33.13",
+            "registry.k8s.io/kube-apiserver:v1.33.13",
+            "registry.k8s.io/kube-controller-manager:v1.33.13",
+            "registry.k8s.io/kube-scheduler:v1.33.13",
+            "registry.k8s.io/pause:3.10",
+        ];
+        let mirror = format!(
+            "{CLUSTER}imageRepository: mirror.local\nproxy: {{disabled: true}}\ndns: {{disabled: true}}\netcd: {{local: {{imageTag: '3.6'}}}}\n"
+        );
+        for (config, node, held, expected) in [
+            ("", "cp", &ALL[..], &[][..]),
+            ("", "w", &ALL, &[]),
+            ("", "cp", &ALL[1..], &ALL[..1]),
+            (
+                "",
+                "cp",
+                &ALL[..2],
+                &[
+                    "registry.k8s.io/etcd",
+                    ALL[3],
+                    ALL[4],
+                    ALL[5],
+                    ALL[6],
+                    "registry.k8s.io/pause",
+                ],
+            ),
+            (
+                "",
+                "w",
+                &[],
+                &[
+                    ALL[0],
+                    "registry.k8s.io/coredns/coredns",
+                    ALL[3],
+                    "registry.k8s.io/pause",
+                ],
+            ),
+            (&mirror, "w", &ALL, &[]),
+            (&mirror, "w", &ALL[..1], &["mirror.local/pause"]),
+            (
+                &mirror,
+                "cp",
+                &ALL,
+                &[
+                    "mirror.local/etcd:3.6",
+                    "mirror.local/kube-apiserver:v1.33.13",
+                    "mirror.local/kube-controller-manager:v1.33.13",
+                    "mirror.local/kube-scheduler:v1.33.13",
+                ],
+            ),
+        ] {
+            let spec = spec(config);
+            let node = &spec.node(node).expect("a node").config;
+            let found = missing(&spec, node, &archives(held));
+            assert_eq!(found, expected, "{config} {} {held:?}", node.name);
+        }
+    }
+
+    #[test]
+    fn the_pause_image_follows_the_repository() {
+        let held = [
+            "a.example/pause:3.9",
+            "a.example/pause:3.10",
+            "registry.k8s.io/pause:3.6",
+        ];
+        let config = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nimageRepository: a.example\n";
+        for (config, expected) in [("", held[2]), (config, held[1])] {
+            let chosen = pause_image(&spec(config), &archives(&held));
+            assert_eq!(chosen.as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn the_digest_follows_the_archives_that_this_release_took_in() {
+        struct Stored(&'static [(&'static str, u64)]);
+        impl ArtifactChoice for Stored {
+            fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+                let archive = |(digest, sequence): &(&str, u64)| ArtifactRef {
+                    digest: (*digest).to_owned(),
+                    sequence: *sequence,
+                    ..ArtifactRef::default()
+                };
+                self.0.iter().map(archive).collect()
+            }
+        }
+        let of = |stored| digest(&spec(""), &Stored(stored));
+        assert_eq!(of(&[("a", 0)]), "");
+        assert_ne!(of(&[("a", 0), ("b", 1)]), "");
+        assert_ne!(of(&[("a", 1)]), of(&[("b", 2)]));
+        assert_eq!(of(&[("a", 1)]), of(&[("a", 3)]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_changed_archive_is_planned_and_reaches_running_nodes() {
+        use crate::engine::api::EngineApi;
+        use crate::engine::api::service::Engine;
+        use crate::engine::shared::Shared;
+        use crate::engine::testing::World;
+        use crate::engine::tests::{apply, end};
+        use std::sync::{Arc, Mutex};
+        const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n\
+            - {name: n1, address: 10.0.0.1, roles: [control-plane]}\n\
+            - {name: n2, address: 10.0.0.2, roles: [worker]}\n";
+        struct Archive(Mutex<&'static str>);
+        impl ArtifactChoice for Archive {
+            fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+                vec![ArtifactRef {
+                    digest: (*self.0.lock().unwrap()).to_owned(),
+                    sequence: 1,
+                    ..ArtifactRef::default()
+                }]
+            }
+        }
+        let world = World::new(&["n1", "n2"]);
+        world.state().kubernetes = true;
+        let (sender, events) = tokio::sync::mpsc::channel(1_024);
+        world.state().events = Some(sender);
+        let (archive, clock) = (Arc::new(Archive(Mutex::new("old"))), world.clone());
+        let store = Arc::new(crate::store::Store::in_memory());
+        let now = Arc::new(move || clock.now_ms());
+        let shared = Shared::new(store, world.clone(), archive.clone(), 1, "test", now);
+        let engine = Engine::start_with(shared, events).unwrap();
+        for (content, imports, installs) in [("old", 0, 2), ("new", 2, 4)] {
+            *archive.0.lock().unwrap() = content;
+            let request = quorate_proto::v1::PlanRequest {
+                file: FILE.to_owned(),
+                ..Default::default()
+            };
+            let plan = engine.plan("admin/test", request).await.unwrap();
+            let steps = plan.stages.iter().flat_map(|stage| &stage.steps);
+            let planned = steps.filter(|step| step.detail.starts_with("importing"));
+            assert_eq!(planned.count(), imports, "{plan:?}");
+            let (operation, _) = apply(&engine, FILE.to_owned()).await.unwrap();
+            assert_eq!(end(&engine, &operation).await.state.word(), "done");
+            let done = world.state().done.clone();
+            assert_eq!(done.iter().filter(|it| it.1 == "install").count(), installs);
+            let (_, nothing_to_do) = apply(&engine, FILE.to_owned()).await.unwrap();
+            assert!(nothing_to_do);
+        }
+
+        // An agent that cannot replace images matters only once the archive changes. An import applies no other setting.
+        let set_old = |old| world.state().nodes.get_mut("n2").unwrap().old = old;
+        let pending = async |file: &str| {
+            let (operation, _) = apply(&engine, file.to_owned()).await.unwrap();
+            let ended = end(&engine, &operation).await;
+            let entries = ended.pending_settings.iter();
+            Vec::from_iter(
+                entries.map(|it| format!("{} on {}", it.settings.join(" "), it.nodes.join(" "))),
+            )
+        };
+        let file = format!("{FILE}install: {{hold: false}}\n");
+        let hold = "install.hold on n1 n2";
+        set_old(true);
+        assert_eq!(pending(&file).await, [hold]);
+        *archive.0.lock().unwrap() = "newer";
+        assert_eq!(pending(&file).await, [hold, "images on n2"]);
+        set_old(false);
+        assert_eq!(pending(&file).await, [hold]);
+    }
+}

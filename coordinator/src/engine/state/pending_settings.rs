@@ -1,0 +1,281 @@
+//! Settings of the cluster file that have not reached the running cluster (pure).
+//!
+//! The install step and kubeadm apply their settings once, when a node joins. When `apply` changes such a setting, the cluster's record
+//! keeps what each joined node still has. The difference to the file is reported until the file changes back or the node joins again.
+
+use super::in_effect::InEffect;
+use super::records::{ClusterRecord, OrderRecord};
+use crate::spec::Spec;
+use crate::spec::settings::{self, Settings};
+use quorate_planner::model::{Facts, Intent, NodeName, Skill, StepKind};
+use quorate_proto::problem::NOT_INSTALLED;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{CheckLine, NodeConfig, PendingSettings};
+use std::collections::BTreeMap;
+
+/// Names of nodes or settings in one message.
+const NAMED: usize = 20;
+/// Nodes that the record of an operation lists: hundreds of these records are kept.
+const NODES_KEPT: usize = 100;
+const IMAGES: &str = "images";
+const KUBELET: &str = "KubeletConfiguration.";
+const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
+/// An upload installs an add-on that has been enabled, but never deletes one that has been disabled. Each setting comes with the name of
+/// the agents' finding about its add-on.
+const ADDONS_DISABLED: [(&str, &str); 2] = [
+    ("ClusterConfiguration.dns.disabled", "DNS"),
+    ("ClusterConfiguration.proxy.disabled", "KubeProxy"),
+];
+
+/// What is in effect once `new` and the image archives with the digest `images` have replaced those of `old`.
+pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts) -> InEffect {
+    let Some(founder) = &old.founder else {
+        return InEffect::default();
+    };
+    let before = &old.in_effect;
+    let nodes = old.spec.nodes.iter().map(|node| &node.config);
+    let joined = nodes.filter(|node| may_have_joined(facts, node));
+    let joined: Vec<&str> = joined.map(|node| node.name.as_str()).collect();
+    let documents = |spec: &Spec| settings::of_documents(&spec.cluster.kubeadm_documents);
+    let (old_documents, new_documents) = (documents(&old.spec), documents(new));
+    let marks = facts.node(&NodeName(founder.clone())).marks.known();
+    let bootstrapping =
+        marks.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.founded));
+    let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
+    let differs = *bootstrap != new_documents;
+    let mut keeping_images = joined.clone();
+    keeping_images.retain(|node| keeps_images(&old.spec, facts, node));
+    let archives = |digest: &str| Settings::from([(IMAGES.to_owned(), digest.to_owned())]);
+    InEffect {
+        images: (before.images).changed(&keeping_images, &archives(&old.images), &archives(images)),
+        install: before.install.changed(
+            &joined,
+            &settings::of_install(&old.spec),
+            &settings::of_install(new),
+        ),
+        kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
+        bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
+        bootstrapping: bootstrapping && (differs || before.bootstrapping),
+    }
+}
+
+/// Whether a node runs containers and its agent is too old to replace their images.
+fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
+    let too_old = facts.too_old(&NodeName(node.to_owned()), Skill::Images);
+    too_old.is_some()
+        && spec
+            .node(node)
+            .is_some_and(|it| it.config.member || it.config.worker)
+}
+
+/// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
+fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
+    let name = NodeName(node.name.clone());
+    let last_steps = [StepKind::Finish, StepKind::JoinWorker];
+    let joins = last_steps.iter().any(|it| facts.is_running(*it, &name));
+    let marks = facts.node(&name).marks.known();
+    let balancer_only = !node.member && !node.worker;
+    joins || marks.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
+}
+
+/// What is in effect after `done` has succeeded, if that changes it.
+pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -> Option<InEffect> {
+    let joins = done.step.properties().completes_join;
+    let others = [StepKind::Install, StepKind::Found, StepKind::UploadConfig];
+    if !(joins || others.contains(&done.step)) || record.in_effect == InEffect::default() {
+        return None;
+    }
+    let node = &done.subject;
+    let mut after = record.in_effect.clone();
+    if let Some(Action::Install(install)) = &done.order.action {
+        let wanted = &intent.node(&NodeName(node.clone()))?.wants.install;
+        if install.digest == wanted.0 && !install.images_only {
+            after.install.remove(node);
+        }
+        if install.images_digest == record.images {
+            after.images.remove(node);
+        }
+    } else if done.step == StepKind::UploadConfig {
+        let uploaded = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
+        let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
+        let before = after.bootstrap.as_ref().unwrap_or(&current);
+        let mut objects = keeping(BOOTSTRAP_TOKENS, before, uploaded);
+        for (setting, _) in ADDONS_DISABLED {
+            if settings::is_true(&objects, setting) {
+                objects = keeping(setting, before, objects);
+            }
+        }
+        after.bootstrap = (objects != current).then_some(objects);
+    } else if done.step == StepKind::JoinWorker {
+        // A worker takes its kubelet settings from the ConfigMap, which an older agent does not update.
+        let used = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
+        let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
+        let has = keeping(KUBELET, after.bootstrap.as_ref().unwrap_or(&current), used);
+        after.kubeadm.remove(node);
+        if has != current {
+            after.kubeadm.add(node, &has);
+        }
+    } else if joins {
+        // The order may be older than the file.
+        let used = &done.order.cluster.as_ref()?.kubeadm_documents;
+        let outdated = *used != record.spec.cluster.kubeadm_documents;
+        let outdated = outdated.then(|| settings::of_documents(used));
+        after.kubeadm.remove(node);
+        if let Some(used) = &outdated {
+            after.kubeadm.add(node, used);
+        }
+        if after.bootstrapping && record.founder.as_ref() == Some(node) {
+            after.bootstrapping = false;
+            after.bootstrap = outdated;
+        }
+    } else {
+        after.bootstrap = None;
+        after.bootstrapping = true;
+    }
+    (after != record.in_effect).then_some(after)
+}
+
+/// `new`, except that the settings whose names start with `prefix` are those of `old`.
+fn keeping(prefix: &str, old: &Settings, mut new: Settings) -> Settings {
+    new.retain(|name, _| !name.starts_with(prefix));
+    let kept = old.iter().filter(|(name, _)| name.starts_with(prefix));
+    new.extend(kept.map(|(name, value)| (name.clone(), value.clone())));
+    new
+}
+
+/// How a setting can still reach the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Remedy {
+    ReplaceNodes,
+    ClusterObjects,
+    UpgradeAgents,
+}
+
+/// The settings of the record's file that the cluster lacks, one entry for each set of nodes.
+pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Vec<PendingSettings> {
+    let (spec, in_effect) = (&record.spec, &record.in_effect);
+    let install = settings::of_install(spec);
+    let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
+    let mut lacking: BTreeMap<(Remedy, &str), Vec<&str>> = BTreeMap::new();
+    for (groups, wanted) in [
+        (&in_effect.install, &install),
+        (&in_effect.kubeadm, &documents),
+    ] {
+        for (has, nodes) in &groups.0 {
+            for setting in settings::differences(has, wanted) {
+                let nodes = nodes.iter().filter_map(|name| spec.node(name));
+                for node in nodes.filter(|node| is_applied_on(setting, &node.config)) {
+                    let key = (Remedy::ReplaceNodes, setting);
+                    lacking.entry(key).or_default().push(&node.config.name);
+                }
+            }
+        }
+    }
+    for node in in_effect.images.0.iter().flat_map(|(_, nodes)| nodes) {
+        if keeps_images(spec, facts, node) {
+            let key = (Remedy::UpgradeAgents, IMAGES);
+            lacking.entry(key).or_default().push(node);
+        }
+    }
+    let bootstrap = in_effect.bootstrap.as_ref().unwrap_or(&documents);
+    for setting in settings::differences(bootstrap, &documents) {
+        let done_by_hand =
+            settings::is_true(&documents, setting) && is_deleted(setting, components);
+        if is_cluster_wide(setting) && !done_by_hand {
+            lacking.insert((Remedy::ClusterObjects, setting), Vec::new());
+        }
+    }
+    let mut by_nodes: BTreeMap<(Remedy, Vec<&str>), Vec<&str>> = BTreeMap::new();
+    for ((remedy, setting), mut nodes) in lacking {
+        nodes.sort_unstable();
+        by_nodes.entry((remedy, nodes)).or_default().push(setting);
+    }
+    let entries = by_nodes.into_iter();
+    let entries = entries.map(|((remedy, nodes), settings)| entry(remedy, &settings, &nodes));
+    entries.collect()
+}
+
+/// Whether this setting disables an add-on that the agents no longer find in the cluster.
+fn is_deleted(setting: &str, components: &[CheckLine]) -> bool {
+    let mut findings = components.iter().filter_map(|line| line.finding.as_ref());
+    findings.any(|finding| {
+        ADDONS_DISABLED.contains(&(setting, finding.name.as_str()))
+            && finding
+                .problem
+                .as_ref()
+                .is_some_and(|it| it.what == NOT_INSTALLED)
+    })
+}
+
+/// The same for the record of an operation.
+pub fn abridged(
+    record: &ClusterRecord,
+    facts: &Facts,
+    components: &[CheckLine],
+) -> Vec<PendingSettings> {
+    let mut pending = of(record, facts, components);
+    for entry in &mut pending {
+        entry.nodes.truncate(NODES_KEPT);
+    }
+    pending
+}
+
+/// Whether a node takes this setting from the file when it joins.
+fn is_applied_on(setting: &str, node: &NodeConfig) -> bool {
+    match setting.split('.').next().unwrap_or_default() {
+        "install" => true,
+        "kubernetes" | "KubeletConfiguration" => node.member || node.worker,
+        "JoinConfiguration" => node.worker && !node.member,
+        _ if setting == IMAGE_REPOSITORY => node.member,
+        _ => node.member && !is_cluster_wide(setting),
+    }
+}
+
+/// Names the images of control planes, CoreDNS and kube-proxy alike.
+const IMAGE_REPOSITORY: &str = "ClusterConfiguration.imageRepository";
+
+fn is_cluster_wide(setting: &str) -> bool {
+    const PREFIXES: [&str; 5] = [
+        "KubeProxyConfiguration.",
+        "ClusterConfiguration.dns.",
+        "ClusterConfiguration.proxy.",
+        BOOTSTRAP_TOKENS,
+        IMAGE_REPOSITORY,
+    ];
+    PREFIXES.iter().any(|prefix| setting.starts_with(prefix))
+}
+
+fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
+    let (place, next) = match remedy {
+        Remedy::ReplaceNodes => (
+            listed(nodes),
+            "A node keeps the settings that it joined with. Replace these nodes one at a time (quorate node replace NODE), or change the \
+             file back",
+        ),
+        Remedy::ClusterObjects => (
+            "any node".to_owned(),
+            "quorate updates kube-proxy and CoreDNS only before the next join or add-on, never deletes them, and creates bootstrap tokens \
+             only at bootstrap. To change them now, edit or delete them with kubectl",
+        ),
+        Remedy::UpgradeAgents => (
+            listed(nodes),
+            "The image archives have changed, and the agents of these nodes are too old to replace images. Upgrade quorate-agent on \
+             them, then apply the cluster file again",
+        ),
+    };
+    let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
+    PendingSettings {
+        message: format!("not in effect on {place}: {}. {next}", listed(settings)),
+        settings: owned(settings),
+        nodes: owned(nodes),
+    }
+}
+
+fn listed(names: &[&str]) -> String {
+    match names.split_at_checked(NAMED) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        Some(_) | None => names.join(", "),
+    }
+}
