@@ -37,8 +37,8 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use api::Engine;
 pub use api::certificates::{in_state, of_coordinator};
-pub use api::service::Engine;
 pub use state::records::COORDINATOR;
 
 pub use agents::bridge; // TEMP

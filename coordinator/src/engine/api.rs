@@ -1,26 +1,42 @@
-//! The calls that the operator service makes to the engine. The service has already authenticated and authorized the
-//! caller.
+//! The calls that the operator service makes to the engine. The service has already authenticated and authorized the caller.
 
-pub mod cancel;
+mod cancel;
 pub mod certificates;
-pub mod check;
-pub mod endpoint;
-pub mod service;
-pub mod status;
-pub mod users;
-pub mod watch;
+mod check;
+mod endpoint;
+mod status;
+mod users;
+mod watch;
 
+use crate::engine::agents::{AgentEvent, Agents};
+use crate::engine::execute::snapshots;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::{
+    apply, drill, orphan_removal, recovery, removal, renewal, rotation, shutdown,
+};
+use crate::engine::reconcile::{cluster, router};
+use crate::engine::shared::{Clock, Shared};
+use crate::engine::state::artifacts::ArtifactChoice;
+use crate::engine::state::errors::{stored, unknown_operation};
+use crate::engine::state::history;
 use crate::engine::state::node_index::Homes;
+use crate::engine::state::records::OperationRecord;
+use crate::engine::{clock, controllers, operations};
+use crate::store::{Kind, Prefix, Store};
 use quorate_proto::v1::*;
+use status::cache::StatusCache;
 use std::pin::Pin;
 use std::sync::Arc;
+use tokio::sync::mpsc;
 use tokio_stream::Stream;
+use tokio_stream::wrappers::ReceiverStream;
+use watch::StatusStream;
+
+/// On their way to one watcher; what comes later waits as a sum.
+const EVENTS: usize = 16;
 
 /// Ends when the operation has ended, or with the problem that keeps it from being watched.
 pub type EventStream = Pin<Box<dyn Stream<Item = Result<OperationEvent, Problem>> + Send>>;
-
-/// Without end.
-pub type StatusStream = Pin<Box<dyn Stream<Item = Result<StatusEvent, Problem>> + Send>>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Figures {
@@ -30,175 +46,337 @@ pub struct Figures {
     pub operation_watchers: usize,
 }
 
-/// `caller` is the certificate's identity, "admin/root" for example: for the audit trail and `ordered_by`.
-#[tonic::async_trait]
-pub trait EngineApi: Send + Sync + 'static {
-    async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem>;
+/// In every call, `caller` is the identity of the client's certificate, such as "admin/root". The audit log records it.
+pub struct Engine {
+    pub(crate) shared: Arc<Shared>,
+    statuses: StatusCache,
+}
 
-    async fn apply(&self, caller: &str, request: ApplyRequest) -> Result<ApplyResponse, Problem>;
+impl Engine {
+    /// Starts the loops of all clusters on record and the router of events.
+    pub fn start(
+        store: Arc<Store>,
+        agents: Arc<dyn Agents>,
+        artifacts: Arc<dyn ArtifactChoice>,
+        epoch: u64,
+        version: &str,
+        events: mpsc::Receiver<impl Into<AgentEvent> + Send + 'static>,
+    ) -> Result<Arc<Self>, Problem> {
+        let clock: Clock = Arc::new(clock::now_ms);
+        let shared = Shared::new(store, agents, artifacts, epoch, version, clock);
+        let engine = Engine::start_with(shared, events)?;
+        let schedule = controllers::snapshots::run(Arc::clone(&engine.shared));
+        engine.shared.spawn(schedule);
+        Ok(engine)
+    }
 
-    async fn list_operations(
+    /// With a clock and the like of the caller's.
+    pub fn start_with(
+        shared: Shared,
+        events: mpsc::Receiver<impl Into<AgentEvent> + Send + 'static>,
+    ) -> Result<Arc<Self>, Problem> {
+        let shared = Arc::new(shared);
+        for record in shared.clusters()? {
+            cluster::start(&shared, &record.name);
+        }
+        shared.spawn(router::run(Arc::clone(&shared), events));
+        let statuses = StatusCache::default();
+        Ok(Arc::new(Engine { shared, statuses }))
+    }
+
+    /// Ends its tasks; operations go on with the next start.
+    pub fn stop(&self) {
+        self.shared.stop();
+    }
+
+    fn admission<'a>(&'a self, caller: &'a str) -> Admission<'a> {
+        operations::admission(&self.shared, caller, cluster::start)
+    }
+
+    pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {
+        apply::describe::plan(&self.admission(caller), &request)
+    }
+
+    pub async fn apply(
         &self,
         caller: &str,
-        request: ListOperationsRequest,
-    ) -> Result<ListOperationsResponse, Problem>;
+        request: ApplyRequest,
+    ) -> Result<ApplyResponse, Problem> {
+        apply::admit::begin(&self.admission(caller), request).await
+    }
 
-    async fn watch_operation(
+    pub async fn list_operations(
         &self,
-        caller: &str,
+        _caller: &str,
+        _request: ListOperationsRequest,
+    ) -> Result<ListOperationsResponse, Problem> {
+        let found = self
+            .shared
+            .store
+            .scan::<OperationRecord>(&Prefix::all(Kind::Operation))
+            .map_err(stored)?;
+        let operations = found
+            .iter()
+            .rev()
+            .map(|(_, operation)| operation.info())
+            .collect();
+        Ok(ListOperationsResponse { operations })
+    }
+
+    pub async fn watch_operation(
+        &self,
+        _caller: &str,
         request: WatchOperationRequest,
-    ) -> Result<EventStream, Problem>;
+    ) -> Result<EventStream, Problem> {
+        // Subscribed before the record is read, so that an end in between is not missed.
+        let watch = self
+            .shared
+            .operation_events
+            .watch(&request.id, !request.changes);
+        let operation = self.shared.operation(&request.id)?;
+        if operation.as_ref().is_none_or(|it| it.finished_ms != 0) {
+            self.shared.operation_events.end(&request.id);
+        }
+        let operation = operation.ok_or_else(|| unknown_operation(&request.id))?;
+        let (sender, receiver) = mpsc::channel(EVENTS);
+        tokio::spawn(watch.tell(operation.info(), sender));
+        Ok(Box::pin(ReceiverStream::new(receiver)))
+    }
 
-    fn show_operation(&self, id: &str) -> Result<ShowOperationResponse, Problem>;
+    pub fn show_operation(&self, id: &str) -> Result<ShowOperationResponse, Problem> {
+        let operation = self.shared.operation(id)?;
+        let operation = operation.ok_or_else(|| unknown_operation(id))?;
+        let pending = self.shared.pending(&operation.cluster)?;
+        Ok(history::show(&self.shared.store, &operation, &pending))
+    }
 
-    async fn cancel_operation(
+    pub async fn cancel_operation(
         &self,
         caller: &str,
         request: CancelOperationRequest,
-    ) -> Result<CancelOperationResponse, Problem>;
+    ) -> Result<CancelOperationResponse, Problem> {
+        cancel::cancel(&self.shared, caller, &request.id).await
+    }
 
-    async fn status(&self, caller: &str, request: StatusRequest)
-    -> Result<StatusResponse, Problem>;
-
-    async fn watch_status(
+    pub async fn status(
         &self,
-        caller: &str,
+        _caller: &str,
+        request: StatusRequest,
+    ) -> Result<StatusResponse, Problem> {
+        status::status(&self.shared, &self.statuses, &request).await
+    }
+
+    pub async fn watch_status(
+        &self,
+        _caller: &str,
         request: WatchStatusRequest,
-    ) -> Result<StatusStream, Problem>;
+    ) -> Result<StatusStream, Problem> {
+        watch::watch(&self.shared, request.cluster)
+    }
 
     /// Where each node is that is part of a cluster.
-    fn homes(&self) -> Arc<Homes>;
+    pub fn homes(&self) -> Arc<Homes> {
+        self.shared.homes()
+    }
 
-    /// For monitoring.
-    fn figures(&self) -> Figures;
+    pub fn figures(&self) -> Figures {
+        Figures {
+            events_waiting: self.shared.events_waiting(),
+            status_watchers: self.shared.status_events.watchers(),
+            operation_watchers: self.shared.operation_events.count(),
+        }
+    }
 
-    async fn check(&self, caller: &str, request: CheckRequest) -> Result<CheckResponse, Problem>;
+    pub async fn check(
+        &self,
+        _caller: &str,
+        request: CheckRequest,
+    ) -> Result<CheckResponse, Problem> {
+        check::check(&self.shared, &request.cluster).await
+    }
 
-    async fn sign_user(
+    pub async fn sign_user(
         &self,
         caller: &str,
         request: SignUserRequest,
-    ) -> Result<SignUserResponse, Problem>;
+    ) -> Result<SignUserResponse, Problem> {
+        users::sign_user(&self.shared, caller, request).await
+    }
 
-    async fn create_snapshot(
+    pub async fn create_snapshot(
         &self,
         caller: &str,
         request: CreateSnapshotRequest,
-    ) -> Result<CreateSnapshotResponse, Problem>;
+    ) -> Result<CreateSnapshotResponse, Problem> {
+        snapshots::create(&self.shared, caller, &request).await
+    }
 
-    /// Has the node send it as this transfer; returns when it has.
-    async fn send_snapshot(
+    /// Has the node send the snapshot as this transfer, and returns when it has.
+    pub async fn send_snapshot(
         &self,
         caller: &str,
         request: ExportSnapshotRequest,
         transfer: &str,
-    ) -> Result<(), Problem>;
+    ) -> Result<(), Problem> {
+        snapshots::send(&self.shared, caller, request, transfer).await
+    }
 
-    async fn list_snapshots(
+    pub async fn list_snapshots(
         &self,
-        caller: &str,
+        _caller: &str,
         request: ListSnapshotsRequest,
-    ) -> Result<ListSnapshotsResponse, Problem>;
+    ) -> Result<ListSnapshotsResponse, Problem> {
+        snapshots::list(&self.shared, &request.cluster)
+    }
 
-    async fn show_endpoint(
+    pub async fn show_endpoint(
         &self,
-        caller: &str,
+        _caller: &str,
         request: ShowEndpointRequest,
-    ) -> Result<ShowEndpointResponse, Problem>;
+    ) -> Result<ShowEndpointResponse, Problem> {
+        endpoint::show(&self.shared, &request.cluster)
+    }
 
-    async fn plan_rotation(
+    pub async fn plan_rotation(
         &self,
         caller: &str,
         request: RotateEndpointRequest,
-    ) -> Result<PlanRotationResponse, Problem>;
+    ) -> Result<PlanRotationResponse, Problem> {
+        rotation::describe::plan(&self.admission(caller), &request).await
+    }
 
-    async fn rotate_endpoint(
+    pub async fn rotate_endpoint(
         &self,
         caller: &str,
         request: RotateEndpointRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        rotation::admit::rotate(&self.admission(caller), &request).await
+    }
 
-    async fn roll_back_endpoint(
+    pub async fn roll_back_endpoint(
         &self,
         caller: &str,
         request: RollBackEndpointRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        rotation::admit::roll_back(&self.admission(caller), &request.cluster).await
+    }
 
-    async fn drop_endpoint(
+    pub async fn drop_endpoint(
         &self,
         caller: &str,
         request: DropEndpointRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        rotation::admit::drop_old(&self.admission(caller), &request).await
+    }
 
-    async fn repair_endpoint(
+    pub async fn repair_endpoint(
         &self,
         caller: &str,
         request: RepairEndpointRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        rotation::admit::repair(&self.admission(caller), &request.cluster).await
+    }
 
-    async fn show_certificates(
+    pub async fn show_certificates(
         &self,
-        caller: &str,
+        _caller: &str,
         request: ShowCertificatesRequest,
-    ) -> Result<ShowCertificatesResponse, Problem>;
+    ) -> Result<ShowCertificatesResponse, Problem> {
+        certificates::show(&self.shared, &request)
+    }
 
-    async fn renew_cluster_certificates(
+    pub async fn renew_cluster_certificates(
         &self,
         caller: &str,
         request: RenewClusterCertificatesRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        renewal::admit::begin(&self.admission(caller), &request).await
+    }
 
-    async fn set_names(
+    pub async fn set_names(
         &self,
         caller: &str,
         request: SetNamesRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        rotation::admit::set_names(&self.admission(caller), &request).await
+    }
 
-    async fn plan_removal(
+    pub async fn plan_removal(
         &self,
         caller: &str,
         request: RemovalRequest,
-    ) -> Result<PlanRemovalResponse, Problem>;
+    ) -> Result<PlanRemovalResponse, Problem> {
+        match request.member {
+            0 => removal::describe::plan(&self.admission(caller), &request),
+            _ => Ok(orphan_removal::describe::plan(
+                &self.admission(caller),
+                &request,
+            )),
+        }
+    }
 
-    async fn remove_node(
+    pub async fn remove_node(
         &self,
         caller: &str,
         request: RemovalRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        match request.member {
+            0 => removal::admit::begin(&self.admission(caller), &request).await,
+            _ => orphan_removal::admit::begin(&self.admission(caller), &request).await,
+        }
+    }
 
-    async fn plan_power(
+    pub async fn plan_power(
         &self,
         caller: &str,
         request: PowerRequest,
-    ) -> Result<PlanPowerResponse, Problem>;
+    ) -> Result<PlanPowerResponse, Problem> {
+        match request.forget.is_empty() {
+            true => shutdown::describe::plan(&self.admission(caller), &request),
+            false => shutdown::forget::plan(&self.admission(caller), &request),
+        }
+    }
 
-    async fn set_power(
+    pub async fn set_power(
         &self,
         caller: &str,
         request: PowerRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        match request.forget.is_empty() {
+            true => shutdown::admit::begin(&self.admission(caller), &request).await,
+            false => shutdown::forget::begin(&self.admission(caller), &request).await,
+        }
+    }
 
-    async fn plan_drill(
+    pub async fn plan_drill(
         &self,
         caller: &str,
         request: DrillRequest,
-    ) -> Result<PlanDrillResponse, Problem>;
+    ) -> Result<PlanDrillResponse, Problem> {
+        drill::describe::plan(&self.admission(caller), &request).await
+    }
 
-    async fn run_drill(
+    pub async fn run_drill(
         &self,
         caller: &str,
         request: DrillRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        drill::admit::begin(&self.admission(caller), &request).await
+    }
 
-    async fn plan_recovery(
+    pub async fn plan_recovery(
         &self,
         caller: &str,
         request: RecoveryRequest,
-    ) -> Result<PlanRecoveryResponse, Problem>;
+    ) -> Result<PlanRecoveryResponse, Problem> {
+        recovery::describe::plan(&self.admission(caller), &request)
+    }
 
-    async fn recover(
+    pub async fn recover(
         &self,
         caller: &str,
         request: RecoveryRequest,
-    ) -> Result<ApplyResponse, Problem>;
+    ) -> Result<ApplyResponse, Problem> {
+        recovery::admit::begin(&self.admission(caller), &request).await
+    }
 }

@@ -2,7 +2,7 @@
 //! memory caches.
 
 pub mod inbox;
-pub mod per_cluster;
+mod per_cluster;
 pub mod timers;
 
 use crate::engine::agents::{AgentState, Agents};

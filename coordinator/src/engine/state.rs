@@ -1,13 +1,13 @@
 //! The records that the engine stores, and everything that is derived from them without looking at a node.
 
-pub mod active;
+mod active;
 pub mod artifacts;
 pub mod cache;
 pub mod desired;
 pub mod errors;
 pub mod history;
 pub mod images;
-pub mod in_effect;
+mod in_effect;
 pub mod kind;
 pub mod load_balancer;
 pub mod node_index;

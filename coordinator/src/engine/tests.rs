@@ -1,28 +1,19 @@
 //! The engine over a small world: whole operations, in virtual time.
 
+pub use harness::*;
+
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::shared::{Decide, Shared};
-use crate::engine::state::artifacts::ArtifactChoice;
-use crate::engine::state::desired::Needs;
 use crate::engine::state::records::{ClusterRecord, OperationRecord};
 use crate::engine::testing::World;
 use crate::store::{Key, Store, Transaction};
 use quorate_planner::model::{NodeName, StepKind, Time, Trouble};
 use quorate_planner::round;
-use quorate_proto::v1::{ApplyRequest, ArtifactRef, PlanRequest, Problem, StatusRequest};
+use quorate_proto::v1::{ApplyRequest, PlanRequest, Problem, StatusRequest};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-
-struct NoArtifacts;
-
-impl ArtifactChoice for NoArtifacts {
-    fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
-        Vec::new()
-    }
-}
 
 mod beginning_anew;
 mod crash_loops;
@@ -30,72 +21,13 @@ mod dying;
 mod first_reports;
 mod forged_results;
 mod founding;
+mod harness;
 mod interrupted;
 mod keeping;
 pub mod large_clusters;
 mod panics;
 mod several;
 mod silent;
-
-/// Longer than any operation here takes: three tries of everything.
-const PATIENCE: Duration = Duration::from_secs(600);
-
-pub(super) fn start(world: &Arc<World>, store: &Arc<Store>) -> Arc<Engine> {
-    start_with(world, store, Arc::new(round::next))
-}
-
-pub(super) fn start_with(world: &Arc<World>, store: &Arc<Store>, decide: Decide) -> Arc<Engine> {
-    let (sender, events) = mpsc::channel::<AgentEvent>(1_024);
-    world.state().events = Some(sender);
-    let clock_of = Arc::clone(world);
-    let shared = Shared::new(
-        Arc::clone(store),
-        world.clone(),
-        Arc::new(NoArtifacts),
-        1,
-        "test",
-        Arc::new(move || clock_of.now_ms()),
-    );
-    Engine::start_with(shared.with_decide(decide), events).expect("an engine")
-}
-
-fn file(members: usize, balancer: bool) -> String {
-    let mut text = "name: c\ndistribution: etcd\n".to_owned();
-    if balancer {
-        text.push_str("loadBalancer: {mode: managed}\n");
-    }
-    text.push_str("nodes:\n");
-    for n in 1..=members {
-        text.push_str(&format!(
-            "  - {{name: n{n}, address: 10.0.0.{n}, roles: [etcd]}}\n"
-        ));
-    }
-    if balancer {
-        text.push_str("  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n");
-    }
-    text
-}
-
-pub(super) async fn apply(engine: &Engine, text: String) -> Result<(String, bool), Problem> {
-    let plan = PlanRequest {
-        file: text,
-        ..PlanRequest::default()
-    };
-    apply_with_attachments(engine, plan).await
-}
-
-pub(super) async fn apply_with_attachments(
-    engine: &Engine,
-    plan: PlanRequest,
-) -> Result<(String, bool), Problem> {
-    let shown = engine.plan("admin/test", plan.clone()).await?;
-    let request = ApplyRequest {
-        plan: Some(plan),
-        expected_revision: shown.revision,
-    };
-    let answer = engine.apply("admin/test", request).await?;
-    Ok((answer.operation, answer.nothing_to_do))
-}
 
 /// As from a backup that was made when the cluster's record was this one.
 async fn restore(world: &World, store: &Store, record: &ClusterRecord) {
@@ -105,44 +37,12 @@ async fn restore(world: &World, store: &Store, record: &ClusterRecord) {
     store.commit(forgotten.change).await.expect("written");
 }
 
-/// The record with which the operation ended.
-pub(super) async fn end(engine: &Engine, operation: &str) -> OperationRecord {
-    let wait = async {
-        loop {
-            let record = engine.shared.operation(operation).expect("store");
-            let record = record.expect("operation");
-            if record.finished_ms != 0 {
-                return record;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    match tokio::time::timeout(PATIENCE, wait).await {
-        Ok(record) => record,
-        Err(_) => {
-            let status = engine.status("admin/test", StatusRequest::default()).await;
-            panic!("the operation does not end: {status:#?}");
-        }
-    }
-}
-
-/// Sorted: who joins first depends on who is ready first.
-pub(super) fn voters(world: &World) -> Vec<String> {
-    let state = world.state();
-    let voters = state.members.iter().filter(|m| !m.learner);
-    let mut names: Vec<String> = voters.map(|m| m.name.clone()).collect();
-    names.sort();
-    names
-}
-
 #[tokio::test(start_paused = true)]
 async fn forms_three_then_five() {
     let world = World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(3, true)).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    converge(&engine, file(3, true)).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);
 
     let (none, nothing) = apply(&engine, file(3, true)).await.expect("again");
@@ -151,8 +51,7 @@ async fn forms_three_then_five() {
         "the same file again does nothing"
     );
 
-    let (operation, _) = apply(&engine, file(5, true)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(5, true)).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3", "n4", "n5"]);
     assert_eq!(world.state().worst_in_flight, 1, "one learner at a time");
     let status = engine.status("admin/test", StatusRequest::default()).await;
@@ -224,8 +123,7 @@ async fn members_try_the_ports_of_a_newcomer() {
         let world = World::new(&["n1", "n2", "n3", "n4"]);
         let store = Arc::new(Store::in_memory());
         let engine = start(&world, &store);
-        let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-        assert_eq!(end(&engine, &operation).await.state.word(), "done");
+        converge(&engine, file(3, false)).await;
         if let Some(node) = world.state().nodes.get_mut("n2") {
             node.peer_away = times;
         }
@@ -253,8 +151,7 @@ async fn who_waits_long_for_its_turn_is_not_given_up() {
     let shown = engine.plan("admin/test", plan).await.expect("a plan");
     let voters_shown: Vec<u32> = shown.quorum.iter().map(|effect| effect.voters).collect();
     assert_eq!(voters_shown, [1, 2, 3, 4, 5, 6, 7], "{shown:#?}");
-    let (operation, _) = apply(&engine, file(7, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(7, false)).await;
     assert_eq!(voters(&world), names);
     let done = &world.state().done;
     let given_up = |kind: &str| kind == "remove-member" || kind == "reset";
@@ -293,8 +190,7 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
         let node = state.nodes.get_mut("n2").expect("n2");
         (node.alive, node.etcd_started) = (true, false);
     }
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);
     let state = world.state();
     let resets = state
@@ -367,7 +263,7 @@ async fn a_pause_of_before_a_restart_ends() {
     let events = world.state().events.clone().expect("events");
     let back = AgentEvent::Connected("n1".to_owned(), Default::default());
     events.send(back).await.expect("engine");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    done(&engine, &operation).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ use super::status::{self, dead_nodes};
 use crate::engine::agents::AgentState;
 use crate::engine::execute::{orders, snapshots};
 use crate::engine::observe::components;
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::operation::Operation;
 use crate::engine::shared::Shared;
 use crate::engine::state::desired;
@@ -210,8 +210,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
 
 /// Members to which nobody can connect. That etcd is unknown, and much else, may come from it.
 fn ended_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
-    let intent = desired::intent(record);
-    let facts = current_facts(shared, record, &intent, shared.now())?;
+    let Observation { intent, facts, .. } = Observation::of(shared, record)?;
     let found = renewal::ended(&facts, &intent).into_iter().map(|node| {
         let what = format!("the certificates of {node} have ended: nobody can connect to it");
         let problem = Problem::new("certificates-ended", what)

@@ -1,6 +1,6 @@
 //! `quorate endpoint show`: lists every reference to the endpoint, and the address that each one holds.
 
-pub mod dns;
+mod dns;
 
 use crate::engine::agents::AgentState;
 use crate::engine::observe::current::facts_from;

@@ -2,8 +2,8 @@
 
 pub mod cache;
 pub mod dead_nodes;
-pub mod nodes;
-pub mod orphans;
+mod nodes;
+mod orphans;
 #[cfg(test)]
 mod tests;
 

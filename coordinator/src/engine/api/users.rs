@@ -1,10 +1,8 @@
 //! Signs a user's client certificate on a control plane, because the cluster's CAs never leave the control planes.
 
 use crate::engine::execute::query;
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::shared::Shared;
-use crate::engine::state::cache::CachedCluster;
-use crate::engine::state::errors::unknown_cluster;
 use crate::store::Transaction;
 use quorate_planner::health;
 use quorate_planner::model::NodeName;
@@ -21,11 +19,8 @@ pub async fn sign_user(
     caller: &str,
     request: SignUserRequest,
 ) -> Result<SignUserResponse, Problem> {
-    let CachedCluster { record, intent, .. } = shared
-        .cached_cluster(&request.cluster)?
-        .ok_or_else(|| unknown_cluster(&request.cluster))?;
-    let now = shared.now();
-    let facts = current_facts(shared, &record, &intent, now)?;
+    let record = shared.cluster_entry(&request.cluster)?.value;
+    let Observation { intent, facts, .. } = Observation::of(shared, &record)?;
     let member: NodeName = health::api_member(&facts, &intent).ok_or_else(|| {
         Problem::new(
             "cluster-not-ready",

@@ -3,17 +3,22 @@
 #[cfg(test)]
 mod tests;
 
-use super::{StatusStream, status};
+use super::status;
 use crate::engine::events::status::{Count, StatusSnapshot, difference};
 use crate::engine::shared::Shared;
 use crate::store::{Kind, Prefix};
 use quorate_proto::v1::{Problem, StatusEvent, StatusResponse};
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
+
+/// This stream does not end.
+pub type StatusStream = Pin<Box<dyn Stream<Item = Result<StatusEvent, Problem>> + Send>>;
 
 /// Events on their way to one watcher.
 const EVENTS: usize = 4;

@@ -48,7 +48,7 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
 }
 
 /// After as many tries as the file grants; every member fails at it by itself.
-pub fn give_up_proof(cx: &mut Context, tries: u32) {
+fn give_up_proof(cx: &mut Context, tries: u32) {
     let proofs = cx
         .troubles
         .iter_mut()

@@ -1,8 +1,8 @@
 //! Builds the order for each step. This is the only place that converts planner types to outgoing wire types.
 
 pub mod drill;
-pub mod initial_cluster;
-pub mod machine;
+mod initial_cluster;
+mod machine;
 pub mod ports;
 pub mod storage;
 

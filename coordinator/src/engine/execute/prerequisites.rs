@@ -189,7 +189,7 @@ pub async fn send_orders(cx: &mut Context, mut came: Vec<Fetched>) -> Result<(),
     Ok(())
 }
 
-pub async fn send_batch(
+async fn send_batch(
     cx: &mut Context,
     view: &View,
     twins: &DuplicateMachines<'_>,

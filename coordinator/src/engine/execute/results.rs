@@ -104,7 +104,7 @@ async fn finish(
 }
 
 /// Those that somebody waits for, each once: an agent tells a result again that was not acknowledged in time.
-pub fn match_orders<'a>(
+fn match_orders<'a>(
     cx: &mut Context,
     view: &StoredView,
     came: &'a [ReceivedResult],
@@ -214,7 +214,7 @@ pub fn is_refused(
 }
 
 /// Adds the effects of a successful order to `changes`.
-pub fn succeeded(
+fn succeeded(
     cx: &mut Context,
     view: &StoredView,
     pending: &OrderRecord,

@@ -7,23 +7,30 @@ use super::tracker::Tracker;
 use super::{facts, observer};
 use crate::engine::agents::AgentState;
 use crate::engine::shared::Shared;
+use crate::engine::state::desired;
 use crate::engine::state::records::ClusterRecord;
 use quorate_planner::model::{Facts, Intent, Time};
 use quorate_proto::v1::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Facts without the history of an operation: what is there now.
-pub fn current_facts(
-    shared: &Shared,
-    record: &ClusterRecord,
-    intent: &Intent,
-    now: Time,
-) -> Result<Facts, Problem> {
-    facts_from(shared, record, intent, &shared.agents_of(record), now)
+/// A record's desired state, and the facts that were observed for it.
+#[derive(Clone)]
+pub struct Observation {
+    pub intent: Intent,
+    pub facts: Facts,
+    pub now: Time,
 }
 
-/// The same, from what these agents said.
+impl Observation {
+    pub fn of(shared: &Shared, record: &ClusterRecord) -> Result<Self, Problem> {
+        let (intent, now) = (desired::intent(record), shared.now());
+        let facts = facts_from(shared, record, &intent, &shared.agents_of(record), now)?;
+        Ok(Observation { intent, facts, now })
+    }
+}
+
+/// The facts according to `agents`, which the caller may have filtered.
 pub fn facts_from(
     shared: &Shared,
     record: &ClusterRecord,

@@ -2,6 +2,6 @@
 
 pub mod admit;
 pub mod advance;
-pub mod architectures;
+mod architectures;
 pub mod describe;
-pub mod resolve;
+mod resolve;

@@ -2,7 +2,7 @@
 //! notice.
 
 pub mod admit;
-pub mod advance;
+mod advance;
 pub mod describe;
 #[cfg(test)]
 mod tests;

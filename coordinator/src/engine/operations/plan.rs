@@ -1,22 +1,21 @@
 //! Converts the stages that the planner predicts into the plan that an operator sees.
 
+use crate::engine::observe::current::Observation;
 use crate::engine::state::desired;
 use crate::engine::state::records::ClusterRecord;
-use quorate_planner::model::{Facts, Intent, MembershipStep, SideStep, Time};
+use quorate_planner::model::{MembershipStep, SideStep};
 use quorate_planner::predict;
 use quorate_planner::predict::Stage;
 use quorate_proto::v1::*;
 
 /// Predicts the stages that lead to the desired state, and the quorum after each membership change.
-pub fn predict(
-    record: &ClusterRecord,
-    facts: &Facts,
-    intent: &Intent,
-    now: Time,
-) -> (Vec<PlanStage>, Vec<QuorumEffect>) {
-    let stages = predict::unroll(facts, intent, now);
+pub fn predict(record: &ClusterRecord, seen: &Observation) -> (Vec<PlanStage>, Vec<QuorumEffect>) {
+    let stages = predict::unroll(&seen.facts, &seen.intent, seen.now);
     let shown = stages.iter().map(|stage| wire_stage(stage, record));
-    (shown.collect(), quorum_effects(facts.voters(), &stages))
+    (
+        shown.collect(),
+        quorum_effects(seen.facts.voters(), &stages),
+    )
 }
 
 fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {

@@ -2,9 +2,9 @@
 //! that gives up a quorum, and an operator has to confirm it.
 
 pub mod admit;
-pub mod advance;
+mod advance;
 pub mod describe;
-pub mod precheck;
+mod precheck;
 #[cfg(test)]
 mod tests;
 

@@ -2,11 +2,11 @@
 //! or the removal is abandoned.
 
 pub mod admit;
-pub mod advance;
-pub mod command;
+mod advance;
+mod command;
 pub mod describe;
-pub mod precheck;
-pub mod successor;
+mod precheck;
+mod successor;
 #[cfg(test)]
 mod tests;
 

@@ -2,12 +2,12 @@
 //! an old address is a repair: it only updates certificate SANs and kubeconfigs.
 
 pub mod admit;
-pub mod advance;
+mod advance;
 pub mod describe;
-pub mod precheck;
+mod precheck;
 #[cfg(test)]
 mod tests;
-pub mod validate;
+mod validate;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;

@@ -2,7 +2,7 @@
 //! until the cluster has started again.
 
 pub mod admit;
-pub mod advance;
+mod advance;
 pub mod describe;
 pub mod forget;
 #[cfg(test)]

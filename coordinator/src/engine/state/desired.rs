@@ -197,7 +197,7 @@ pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> Needs {
 }
 
 /// As artifacts are asked for: with the cluster's version where a package or program follows that.
-pub fn in_version(spec: &Spec, name: &str) -> String {
+fn in_version(spec: &Spec, name: &str) -> String {
     let version = spec.cluster.version.trim_start_matches('v');
     let follows = if spec.is_kubeadm() {
         PROGRAMS.contains(&name)

@@ -261,8 +261,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_changed_archive_is_planned_and_reaches_running_nodes() {
-        use crate::engine::api::EngineApi;
-        use crate::engine::api::service::Engine;
+        use crate::engine::api::Engine;
         use crate::engine::shared::Shared;
         use crate::engine::testing::World;
         use crate::engine::tests::{apply, end};

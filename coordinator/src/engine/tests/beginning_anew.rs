@@ -19,9 +19,7 @@ async fn a_first_file_may_be_corrected_in_every_way() {
     let corrected = file(3, false)
         .replace("10.0.0.2", "10.0.0.22")
         .replace("  - {name: n3, address: 10.0.0.3, roles: [etcd]}\n", "");
-    let (operation, _) = apply(&engine, corrected).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    converge(&engine, corrected).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
     // From here on it counts.
     let refused = apply(&engine, file(3, false)).await.expect_err("n2 moved");
@@ -37,9 +35,7 @@ async fn a_file_is_corrected_while_its_nodes_are_examined() {
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!engine.shared.pending("c").expect("store").is_empty());
     world.state().nodes.get_mut("n3").expect("n3").alive = false;
-    let (operation, _) = apply(&engine, file(2, false)).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    converge(&engine, file(2, false)).await;
 }
 
 fn forgetting(reset: bool) -> PowerRequest {
@@ -56,8 +52,7 @@ async fn forget(engine: &Engine, reset: bool) -> Result<ApplyResponse, Problem> 
 
 async fn forgotten(engine: &Engine, reset: bool) {
     let answer = forget(engine, reset).await.expect("taken");
-    let record = end(engine, &answer.operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(engine, &answer.operation).await;
     assert!(engine.shared.cluster("c").expect("store").is_none());
 }
 
@@ -74,9 +69,7 @@ async fn a_cluster_is_torn_down_and_formed_anew_of_the_same_machines() {
     let world = World::new(&["n1", "n2", "n3", "lb"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     for _ in 0..2 {
-        let (operation, _) = apply(&engine, file(3, true)).await.expect("applied");
-        let record = end(&engine, &operation).await;
-        assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+        converge(&engine, file(3, true)).await;
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
         forgotten(&engine, true).await;
         assert_eq!(resets(&world), ["lb", "n1", "n2", "n3"]);
@@ -102,8 +95,7 @@ async fn machines_that_the_cluster_never_had_are_not_reset() {
 async fn machines_that_are_kept_go_on() {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(3, false)).await;
     let denied = engine.set_power("operator/test", forgetting(false)).await;
     assert_eq!(denied.expect_err("denied").code, "denied-forget");
     // As an older coordinator reads it: not as a stop.
@@ -124,7 +116,7 @@ async fn a_reset_that_fails_is_told() {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    done(&engine, &operation).await;
     world.state().nodes.get_mut("n2").expect("n2").refuses = Some("reset");
     for _ in 0..2 {
         let answer = forget(&engine, true).await.expect("taken");

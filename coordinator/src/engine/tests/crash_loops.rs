@@ -37,21 +37,11 @@ async fn begin(engine: &Engine, plan: PlanRequest) -> String {
     applied.expect("applied").0
 }
 
-async fn ends(engine: &Engine, operation: &str, word: &str) -> Problem {
-    let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), word, "{:?}", record.problem);
-    record.problem.unwrap_or_default()
-}
-
 /// How often the node was given an order of this kind, whatever came of it.
 fn attempts(world: &World, node: &str, kind: &str) -> usize {
     let state = world.state();
     let all = state.received.iter();
     all.filter(|it| it.0 == node && it.1 == kind).count()
-}
-
-fn node(world: &World, name: &str, change: impl FnOnce(&mut crate::engine::testing::Node)) {
-    change(world.state().nodes.get_mut(name).expect("a node"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +58,7 @@ async fn a_crash_loop_ends_the_operation_and_the_corrected_file_goes_through() {
             let operation = begin(&engine, kubernetes(running, false, "broken")).await;
             ends(&engine, &operation, "done").await;
         }
-        node(&world, name, |it| it.crashes_at = Some(kind));
+        edit_node(&world, name, |it| it.crashes_at = Some(kind));
         let started = world.now_ms();
         let operation = begin(&engine, kubernetes(4, true, "broken")).await;
         let problem = ends(&engine, &operation, "failed").await;
@@ -104,8 +94,8 @@ async fn a_crash_loop_ends_the_operation_and_the_corrected_file_goes_through() {
 #[tokio::test(start_paused = true)]
 async fn a_failure_does_not_wait_for_a_node_that_is_away() {
     let (world, engine) = new_world();
-    node(&world, "n2", |it| it.crashes_at = Some("finish-member"));
-    node(&world, "n3", |it| it.dies_at = Some("install"));
+    edit_node(&world, "n2", |it| it.crashes_at = Some("finish-member"));
+    edit_node(&world, "n3", |it| it.dies_at = Some("install"));
     let started = world.now_ms();
     let operation = begin(&engine, kubernetes(3, false, "broken")).await;
     ends(&engine, &operation, "failed").await;
@@ -115,10 +105,10 @@ async fn a_failure_does_not_wait_for_a_node_that_is_away() {
 #[tokio::test(start_paused = true)]
 async fn the_bootstrap_node_is_installed_again_while_it_holds_the_lock() {
     let (world, engine) = new_world();
-    node(&world, "n1", |it| it.crashes_at = Some("init"));
+    edit_node(&world, "n1", |it| it.crashes_at = Some("init"));
     let operation = begin(&engine, kubernetes(1, false, "broken")).await;
     ends(&engine, &operation, "failed").await;
-    node(&world, "n1", |it| {
+    edit_node(&world, "n1", |it| {
         it.crashes_at = None;
         it.marks.install = "other artifacts".to_owned();
     });
@@ -134,7 +124,7 @@ async fn the_bootstrap_node_is_installed_again_while_it_holds_the_lock() {
 #[tokio::test(start_paused = true)]
 async fn an_etcd_that_stops_after_its_order_succeeded_is_diagnosed() {
     let (world, engine) = new_world();
-    node(&world, "n1", |it| {
+    edit_node(&world, "n1", |it| {
         it.etcd_exits = true;
         it.crashes_at = Some("finish-member");
     });
@@ -149,7 +139,7 @@ async fn an_etcd_that_stops_after_its_order_succeeded_is_diagnosed() {
 async fn a_cancel_ends_a_running_wait_and_nothing_is_retried() {
     for kind in ["init", "finish-member"] {
         let (world, engine) = new_world();
-        node(&world, "n1", |it| it.hangs_at = Some(kind));
+        edit_node(&world, "n1", |it| it.hangs_at = Some(kind));
         let id = begin(&engine, kubernetes(3, false, "broken")).await;
         tokio::time::sleep(Duration::from_secs(30)).await;
         let asked = world.now_ms();
@@ -167,7 +157,7 @@ async fn a_cancel_ends_a_running_wait_and_nothing_is_retried() {
         tokio::time::sleep(QUIET).await;
         assert_eq!(attempts(&world, "n1", kind), 1);
 
-        node(&world, "n1", |it| it.hangs_at = None);
+        edit_node(&world, "n1", |it| it.hangs_at = None);
         let operation = begin(&engine, kubernetes(3, false, "broken")).await;
         ends(&engine, &operation, "done").await;
         engine.stop();
@@ -177,7 +167,7 @@ async fn a_cancel_ends_a_running_wait_and_nothing_is_retried() {
 #[tokio::test(start_paused = true)]
 async fn a_cancel_names_the_work_that_cannot_be_interrupted() {
     let (world, engine) = new_world();
-    node(&world, "n1", |it| it.hangs_at = Some("install"));
+    edit_node(&world, "n1", |it| it.hangs_at = Some("install"));
     let id = begin(&engine, kubernetes(1, false, "any")).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
     let request = CancelOperationRequest { id };
@@ -189,10 +179,10 @@ async fn a_cancel_names_the_work_that_cannot_be_interrupted() {
 #[tokio::test(start_paused = true)]
 async fn a_corrected_file_replaces_a_wait_for_the_old_one() {
     let (world, engine) = new_world();
-    node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
+    edit_node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
     begin(&engine, kubernetes(3, false, "broken")).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
-    node(&world, "n1", |it| it.hangs_at = None);
+    edit_node(&world, "n1", |it| it.hangs_at = None);
     let started = world.now_ms();
     let operation = begin(&engine, kubernetes(3, false, "fixed")).await;
     ends(&engine, &operation, "done").await;
@@ -202,7 +192,7 @@ async fn a_corrected_file_replaces_a_wait_for_the_old_one() {
 #[tokio::test(start_paused = true)]
 async fn a_plan_lists_the_step_that_is_running() {
     let (world, engine) = new_world();
-    node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
+    edit_node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
     begin(&engine, kubernetes(1, false, "any")).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
     let plan = engine.plan("admin/test", kubernetes(1, false, "any")).await;

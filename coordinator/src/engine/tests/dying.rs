@@ -94,8 +94,7 @@ async fn an_order_is_not_lost_because_nobody_was_there_for_its_result() {
     for node in NODES {
         comes_back(&world, node).await;
     }
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
     let state = world.state();
     let installed = state.done.iter().filter(|(_, kind)| kind == "install");
     assert_eq!(installed.count(), NODES.len(), "{:?}", state.done);

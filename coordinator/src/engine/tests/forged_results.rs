@@ -1,8 +1,7 @@
 //! Agents that say what is not theirs to say, or not even what an agent would say.
 
-use super::{apply, end, start};
+use super::{apply, converge, end, start};
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
 use crate::engine::testing::World;
 use crate::fuzz;
 use crate::sessions::Share;
@@ -173,8 +172,7 @@ fn fuzz_any_report_is_survived() {
     let (world, engine) = runtime.block_on(async {
         let world = World::new(&["n1", "n2", "n3"]);
         let engine = start(&world, &Arc::new(Store::in_memory()));
-        let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
-        assert_eq!(end(&engine, &operation).await.state.word(), "done");
+        converge(&engine, FILE.to_owned()).await;
         (world, engine)
     });
     let strategy = fuzz::damaged(vec![report().encode_to_vec()]);

@@ -32,8 +32,7 @@ async fn formed() -> (Arc<World>, Arc<Store>, ClusterRecord) {
     let world = World::new(&["n1", "n2", "n3"]);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(3, false)).await;
     engine.stop();
     let record = record(&engine);
     (world, store, record)
@@ -48,8 +47,7 @@ async fn a_founder_that_keeps_failing_ends_the_operation_with_its_error() {
     let problem = end(&engine, &operation).await.problem.expect("failed");
     assert_eq!(problem.code, "operation-failed", "{problem}");
     world.state().refused.clear();
-    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(1, false)).await;
 }
 
 /// Others that hold certificates of the lost authorities begin anew too: nobody would talk to them.
@@ -65,8 +63,7 @@ async fn a_founder_that_comes_back_empty_forms_the_cluster_after_all() {
     let before = world.state().done.len();
     wiped(&world);
     world.state().refused.clear();
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);
     let done = orders(&world, before);
     for (node, kind) in [
@@ -106,8 +103,7 @@ async fn who_is_away_meanwhile_is_reset_only_of_what_is_the_clusters() {
         let events = world.state().events.clone().expect("events");
         let back = AgentEvent::Connected("n3".to_owned(), Default::default());
         events.send(back).await.expect("engine");
-        let record = end(&engine, &operation).await;
-        assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+        done(&engine, &operation).await;
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
         let reset = ("n3".to_owned(), "reset".to_owned());
         let done = orders(&world, 0);
@@ -121,8 +117,7 @@ async fn a_cluster_of_several_is_never_formed_again() {
     let world = World::new(&["n1", "n2", "n3"]);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(3, false)).await;
     for node in ["n2", "n3"] {
         world.state().nodes.get_mut(node).expect("node").alive = false;
     }
@@ -190,12 +185,10 @@ async fn an_old_file_forms_nothing_anew_after_a_restore() {
     let world = World::new(&["n1", "n2", "n3"]);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(1, false)).await;
     let before = record(&engine);
     assert!(before.founded && !before.formed);
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(3, false)).await;
     engine.stop();
     restore(&world, &store, &before).await;
     wiped(&world);
@@ -232,8 +225,7 @@ async fn what_was_never_formed_is_formed_once_all_members_have_told() {
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(voters(&world), Vec::<String>::new());
     live(&world, &["n3"], true);
-    let ended = end(&engine, &operation).await;
-    assert_eq!(ended.state.word(), "done", "{:?}", ended.problem);
+    done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);
 }
 
@@ -263,8 +255,7 @@ async fn a_restored_coordinator_recovers_without_a_founder_that_is_gone() {
         ..RecoveryRequest::default()
     };
     let begun = engine.recover("admin/test", request).await.expect("begun");
-    let ended = end(&engine, &begun.operation).await;
-    assert_eq!(ended.state.word(), "done", "{:?}", ended.problem);
+    done(&engine, &begun.operation).await;
     assert_eq!(voters(&world), ["n3"]);
 }
 

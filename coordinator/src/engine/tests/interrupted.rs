@@ -17,7 +17,7 @@ async fn an_apply_whose_caller_left_during_the_commit_is_carried_out() {
             None => tokio::task::yield_now().await,
         }
     };
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    done(&engine, &operation).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -36,7 +36,7 @@ async fn the_oldest_operations_are_forgotten() {
     store.commit(old).await.expect("written");
     let engine = start(&world, &store);
     let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    done(&engine, &operation).await;
     let left = store.revisions(&Prefix::all(Kind::Operation)).len();
     assert_eq!(left, FINISHED_OPERATIONS_KEPT + 1, "and the one of now");
     let oldest = engine.shared.operation(&ended(0).id).expect("store");

@@ -1,6 +1,6 @@
 //! Operations over many nodes: what they cost must grow with the nodes, and no faster.
 
-use super::{apply, end, start};
+use super::{converge, start};
 use crate::engine::testing::World;
 use crate::store::Store;
 use std::sync::Arc;
@@ -27,9 +27,7 @@ async fn commits(balancers: usize) -> u64 {
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
     let before = store.revision().0;
-    let (operation, _) = apply(&engine, file(balancers)).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    converge(&engine, file(balancers)).await;
     let kinds = |kind: &str| {
         let state = world.state();
         state.done.iter().filter(|(_, it)| it == kind).count()

@@ -12,7 +12,6 @@ async fn a_cluster_whose_loop_panicked_is_gone_on_with() {
         round::next(facts, intent, now)
     });
     let engine = start_with(&world, &Arc::new(Store::in_memory()), decide);
-    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file(1, false)).await;
     assert_eq!(voters(&world), ["n1"]);
 }

@@ -67,8 +67,7 @@ async fn two_clusters_go_their_own_ways() {
     let under_way = engine.shared.operation(&first).expect("store");
     assert_eq!(under_way.expect("operation").finished_ms, 0, "both at once");
     for (operation, world) in [first, second].iter().zip(&worlds) {
-        let record = end(&engine, operation).await;
-        assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+        done(&engine, operation).await;
         assert_eq!(world.state().worst_in_flight, 1);
     }
     assert_eq!(voters(&worlds[0]), ["n1", "n2", "n3"]);
@@ -86,8 +85,7 @@ async fn two_clusters_go_their_own_ways() {
         ..RemovalRequest::default()
     };
     let begun = engine.remove_node("admin/test", removal).await;
-    let record = end(&engine, &begun.expect("begun").operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &begun.expect("begun").operation).await;
     assert_eq!(voters(&worlds[1]), ["m1", "m2"]);
     assert_eq!(voters(&worlds[0]), ["n1", "n2", "n3"]);
 }

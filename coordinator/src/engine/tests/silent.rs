@@ -10,19 +10,13 @@ const SILENT: Duration = Duration::from_secs(7);
 async fn without_power(nodes: &[&str]) -> (Arc<World>, Arc<Engine>) {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    done(&engine, &operation).await;
+    converge(&engine, file(3, false)).await;
     for node in nodes {
         if let Some(node) = world.state().nodes.get_mut(*node) {
             (node.alive, node.lingers) = (false, true);
         }
     }
     (world, engine)
-}
-
-async fn done(engine: &Engine, operation: &str) {
-    let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,12 +2,11 @@
 
 use super::refusal;
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::operations::rotation::admit::repair_state;
 use crate::engine::state::records::ClusterRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start, voters};
+use crate::engine::tests::{apply, end, ends, start, voters};
 use crate::store::Store;
 use quorate_planner::model::{
     ActiveOperation, Address, Drill, Leaving, NodeName, Part, Recovery, Rotation, Shutdown, Stage,
@@ -43,12 +42,6 @@ async fn formed(members: usize) -> (Arc<World>, Arc<Engine>) {
     let (operation, _) = apply(&engine, file(members)).await.expect("applied");
     ends(&engine, &operation, "done").await;
     (world, engine)
-}
-
-async fn ends(engine: &Engine, operation: &str, word: &str) -> Problem {
-    let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), word, "{:?}", record.problem);
-    record.problem.unwrap_or_default()
 }
 
 async fn cancel(engine: &Engine, operation: &str) -> Result<OperationInfo, Problem> {

@@ -2,7 +2,6 @@
 
 use super::voters;
 use crate::engine::agents::AgentState;
-use crate::engine::api::EngineApi;
 use crate::engine::testing::World;
 use crate::engine::tests::{apply, start};
 use crate::store::Store;

@@ -1,11 +1,9 @@
 //! The health that is shown for a silent member and for components that are down.
 
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start};
+use crate::engine::tests::{apply, end, start, status};
 use crate::store::Store;
-use quorate_proto::v1::{CheckRequest, ClusterStatus, Finding, Problem, Severity, StatusRequest};
+use quorate_proto::v1::{CheckRequest, Finding, Problem, Severity};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +11,6 @@ const FILE: &str = "name: c\ndistribution: etcd\nnodes:\n\
     \x20 - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
     \x20 - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
     \x20 - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
-
-async fn status(engine: &Engine) -> ClusterStatus {
-    let status = engine.status("admin/test", StatusRequest::default()).await;
-    status.expect("status").clusters.remove(0)
-}
 
 /// Its power has gone, and its session stands for another half minute.
 #[tokio::test(start_paused = true)]

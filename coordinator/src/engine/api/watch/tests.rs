@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
 use crate::engine::events::status::WATCHERS;
 use crate::engine::testing::World;
 use crate::engine::tests::large_clusters::file;

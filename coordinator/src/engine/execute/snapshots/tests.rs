@@ -1,7 +1,6 @@
 use super::*;
-use crate::engine::api::EngineApi;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start};
+use crate::engine::tests::{converge, start};
 use crate::store::Store;
 
 #[test]
@@ -128,8 +127,7 @@ async fn what_one_member_cannot_another_takes() {
         - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, FILE.to_owned()).await;
     let refuses = |node: &str, kind| {
         world.state().nodes.get_mut(node).expect("node").refuses = kind;
     };

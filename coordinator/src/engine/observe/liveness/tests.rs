@@ -1,14 +1,13 @@
 //! Nodes die, fall silent and come back in a small world, in virtual time.
 
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::observe::isolation;
 use crate::engine::shared::Decide;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start, start_with};
+use crate::engine::tests::{Cluster, apply, bootstrap, converge, end, start, start_with, status};
 use crate::store::Store;
 use quorate_planner::round;
-use quorate_proto::v1::{ClusterStatus, ListOperationsRequest, StatusRequest};
+use quorate_proto::v1::ListOperationsRequest;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,15 +18,11 @@ const LONG: Duration = Duration::from_secs(120);
 const TICK: Duration = Duration::from_millis(100);
 
 /// Three control planes and two workers.
-async fn formed(policy: &str) -> (Arc<World>, Arc<Store>, Arc<Engine>) {
+async fn formed(policy: &str) -> Cluster {
     let world = World::new(&NODES);
     world.state().kubernetes = true;
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(policy)).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
-    (world, store, engine)
+
+    bootstrap(world, file(policy)).await
 }
 
 fn file(policy: &str) -> String {
@@ -63,11 +58,6 @@ async fn until(mut is: impl FnMut() -> bool) -> Option<Duration> {
         tokio::time::sleep(TICK).await;
     }
     Some(begun.elapsed())
-}
-
-async fn status(engine: &Engine) -> ClusterStatus {
-    let status = engine.status("admin/test", StatusRequest::default()).await;
-    status.expect("status").clusters.remove(0)
 }
 
 fn out_of_service(engine: &Engine) -> Vec<String> {
@@ -293,10 +283,7 @@ async fn silence_is_looked_for_without_a_round() {
         round::next(facts, intent, now)
     });
     let engine = start_with(&world, &Arc::new(Store::in_memory()), decide);
-    let (operation, _) = apply(&engine, file("{policy: taint}"))
-        .await
-        .expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, file("{policy: taint}")).await;
     // Nothing is new to anybody from now on.
     world.state().events = None;
     tokio::time::sleep(LONG).await;

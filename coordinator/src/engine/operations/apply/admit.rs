@@ -1,6 +1,7 @@
 //! Stores a cluster file as the desired state, unless the cluster has changed since the plan was made.
 
 use super::resolve::{self, Proposal};
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{combine, ensure_none};
 use crate::engine::state::errors::stored;
@@ -38,7 +39,8 @@ pub async fn begin(
         if let Some(operation) = under_way.transpose()?.flatten() {
             return Ok(admission::running(operation));
         }
-        let outcome = round::next(&proposal.facts, &proposal.intent, proposal.now).outcome;
+        let Observation { intent, facts, now } = &proposal.seen;
+        let outcome = round::next(facts, intent, *now).outcome;
         if outcome == Outcome::Settled && !proposal.record.unproven {
             return Ok(admission::nothing_to_do());
         }
@@ -70,7 +72,7 @@ async fn start(
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();
-    record.unproven = proposal.intent.balancing == Balancing::External;
+    record.unproven = proposal.seen.intent.balancing == Balancing::External;
     admission.begin(kind, record, known, transaction).await
 }
 

@@ -1,8 +1,9 @@
 //! The output of `quorate plan`: the predicted steps, and their effect on the quorum and the zones.
 
 use super::architectures;
-use super::resolve::{Proposal, consider};
+use super::resolve::consider;
 use crate::engine::observe::components;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::pending_settings;
@@ -24,14 +25,8 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
             });
         }
     };
-    let Proposal {
-        record,
-        facts,
-        intent,
-        now,
-        refusals,
-        ..
-    } = &proposal;
+    let record = &proposal.record;
+    let Observation { intent, facts, now } = &proposal.seen;
     let mut warnings = warnings(&record.spec, facts);
     warnings.extend_from_slice(&proposal.warnings);
     let lines = components::lines(record, &shared.agents_of(record), *now);
@@ -51,18 +46,16 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     ));
     let outcome = round::next(facts, intent, *now).outcome;
     // The prediction would wait forever for a step that is running, so that step is planned as if it had not started.
-    let idle = Facts {
-        running: Default::default(),
-        ..facts.clone()
-    };
-    let (stages, quorum) = plan::predict(record, &idle, intent, *now);
+    let mut idle = proposal.seen.clone();
+    idle.facts.running = Default::default();
+    let (stages, quorum) = plan::predict(record, &idle);
     let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.unproven;
     Ok(PlanResponse {
         cluster: record.name.clone(),
         revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),
         stages,
         warnings,
-        refusals: refusals.clone(),
+        refusals: proposal.refusals.clone(),
         quorum,
         zones: zone_effects(&record.spec),
         nothing_to_do: no_work && pending_settings.is_empty(),
@@ -107,7 +100,7 @@ fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
     warnings
 }
 
-pub fn zone_effects(spec: &Spec) -> Vec<ZoneEffect> {
+fn zone_effects(spec: &Spec) -> Vec<ZoneEffect> {
     let voters = spec.members().count();
     let mut lost: BTreeMap<&str, usize> = BTreeMap::new();
     for node in spec.members().filter(|node| !node.config.zone.is_empty()) {

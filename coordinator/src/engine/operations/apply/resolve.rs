@@ -1,6 +1,6 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::taken_nodes;
 use crate::engine::shared::Shared;
@@ -8,7 +8,7 @@ use crate::engine::state::records::ClusterRecord;
 use crate::engine::state::{desired, images, pending_settings};
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, compare};
-use quorate_planner::model::{Facts, Intent, NodeName, Time};
+use quorate_planner::model::{Facts, NodeName};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::*;
 use std::cell::LazyCell;
@@ -19,9 +19,7 @@ pub struct Proposal {
     pub record: ClusterRecord,
     /// The same wish is in force already.
     pub unchanged: bool,
-    pub facts: Facts,
-    pub intent: Intent,
-    pub now: Time,
+    pub seen: Observation,
     pub refusals: Vec<Problem>,
     /// About the file itself.
     pub warnings: Vec<String>,
@@ -90,19 +88,16 @@ pub fn consider(
         None => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
     };
     record.images = images;
-    let intent = desired::intent(&record);
-    let now = shared.now();
-    let facts = current_facts(shared, &record, &intent, now)?;
-    refusals.extend(unreachable(&facts, &record.spec, &known_nodes));
+    let seen = Observation::of(shared, &record)?;
+    refusals.extend(unreachable(&seen.facts, &record.spec, &known_nodes));
     if let Some(old) = &existing {
-        record.in_effect = pending_settings::after_apply(old, &record.spec, &record.images, &facts);
+        record.in_effect =
+            pending_settings::after_apply(old, &record.spec, &record.images, &seen.facts);
     }
     Ok(Ok(Proposal {
         record,
         unchanged,
-        facts,
-        intent,
-        now,
+        seen,
         refusals,
         warnings,
     }))

@@ -1,10 +1,9 @@
 //! Validates a request for a drill, and starts the drill.
 
 use crate::engine::execute::{orders, query};
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::{QUORUM, ensure_none};
-use crate::engine::state::desired;
 use crate::engine::state::kind::OperationKind;
 use crate::engine::state::records::ClusterRecord;
 use crate::store::{Entry, Key, Transaction};
@@ -74,9 +73,7 @@ pub async fn consider_with_pods(
 fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposal, Problem> {
     let entry = admission.idle(&request.cluster)?;
     let record = &entry.value;
-    let intent = desired::intent(record);
-    let now = admission.shared.now();
-    let facts = current_facts(admission.shared, record, &intent, now)?;
+    let Observation { intent, facts, now } = Observation::of(admission.shared, record)?;
     let part = part(request)?;
     let node = subject(request, part, record, &intent, &facts)?;
     let observer = drill::observer(&facts, &intent, node.as_ref())

@@ -1,38 +1,21 @@
 //! Drills over a small world, in virtual time.
 
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::state::records::OperationRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start};
-use crate::store::Store;
+use crate::engine::tests::file;
+use crate::engine::tests::{Cluster, apply, bootstrap, done, end, start};
 use quorate_proto::v1::*;
-use std::sync::Arc;
 use std::time::Duration;
 
 const WHO: &str = "admin/test";
-const FILE: &str = "name: c
-distribution: etcd
-loadBalancer: {mode: managed}
-nodes:
-  - {name: n1, address: 10.0.0.1, roles: [etcd]}
-  - {name: n2, address: 10.0.0.2, roles: [etcd]}
-  - {name: n3, address: 10.0.0.3, roles: [etcd]}
-  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}
-";
 const ALL: [&str; 4] = ["n1", "n2", "n3", "lb"];
 /// Until silence is noticed.
 const NOTICED: Duration = Duration::from_secs(60);
 
-async fn formed() -> (Arc<World>, Arc<Store>, Arc<Engine>) {
-    let world = World::new(&ALL);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
-    (world, store, engine)
+async fn formed() -> Cluster {
+    bootstrap(World::new(&ALL), file(3, true)).await
 }
 
 fn on(part: DrillPart, subject: &str) -> DrillRequest {
@@ -81,7 +64,7 @@ async fn the_leader_goes_down_while_another_measures() {
     let operation = begun(&engine, request).await;
 
     // Meanwhile nothing else is taken.
-    let busy = apply(&engine, FILE.to_owned()).await.expect_err("a drill");
+    let busy = apply(&engine, file(3, true)).await.expect_err("a drill");
     assert_eq!(busy.code, "refused-busy", "{busy}");
     let codes = refused(&engine, on(DrillPart::LoadBalancer, "lb")).await;
     assert_eq!(codes, ["refused-busy"]);
@@ -129,8 +112,7 @@ async fn refuses_what_is_not_safe() {
     let warnings = plan.expect("a plan").warnings.join("; ");
     assert!(warnings.contains("lb's own address"), "{warnings}");
     let operation = begun(&engine, accepted).await;
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
 
     // With one of three gone another one may not go down, whatever the operator says.
     world.state().nodes.get_mut("n3").expect("n3").alive = false;

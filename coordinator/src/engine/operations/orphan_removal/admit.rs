@@ -1,23 +1,21 @@
 //! Validates a request to remove an orphaned etcd member, and starts the removal.
 
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::{QUORUM, ensure_none};
 use crate::engine::state::desired;
 use crate::engine::state::kind::OperationKind;
 use crate::engine::state::records::ClusterRecord;
 use crate::store::{Entry, Transaction};
-use quorate_planner::model::{ActiveOperation, Facts, Intent, Member, MemberList, Stray, Time};
+use quorate_planner::model::{ActiveOperation, Intent, Member, MemberList, Stray};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{ApplyResponse, Problem, RemovalRequest};
 
-struct Proposal {
+pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
     pub wish: ClusterRecord,
-    pub intent: Intent,
-    pub facts: Facts,
-    pub now: Time,
+    pub seen: Observation,
     pub refusals: Vec<Problem>,
 }
 
@@ -36,10 +34,10 @@ pub async fn begin(
 
 pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
     let entry = admission.idle(&request.cluster)?;
-    let now = admission.shared.now();
+
     let mut wish = entry.value.clone();
-    let facts = current_facts(admission.shared, &wish, &desired::intent(&wish), now)?;
-    let members = match &facts.etcd.list {
+    let mut seen = Observation::of(admission.shared, &wish)?;
+    let members = match &seen.facts.etcd.list {
         MemberList::Known(members) => members,
         MemberList::Unknown | MemberList::Conflict(_) => return Err(undecided(&wish)),
     };
@@ -49,15 +47,13 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
         member: member.id,
         peer_url: member.peer_url.clone(),
     }));
-    let intent = desired::intent(&wish);
-    let refusals = refusals(&wish, &intent, members, member);
+    seen.intent = desired::intent(&wish);
+    let refusals = refusals(&wish, &seen.intent, members, member);
     Ok(Proposal {
         refusals,
         entry,
         wish,
-        intent,
-        facts,
-        now,
+        seen,
     })
 }
 

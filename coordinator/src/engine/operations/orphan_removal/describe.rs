@@ -26,8 +26,7 @@ pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalR
         ..PlanRemovalResponse::default()
     };
     if answer.refusals.is_empty() {
-        let (facts, intent) = (&proposal.facts, &proposal.intent);
-        (answer.stages, answer.quorum) = plan::predict(&proposal.wish, facts, intent, proposal.now);
+        (answer.stages, answer.quorum) = plan::predict(&proposal.wish, &proposal.seen);
     }
     answer
 }

@@ -1,18 +1,14 @@
 //! Members and Node objects of nobody in a small world, in virtual time.
 
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start, voters};
-use crate::store::Store;
+use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, status, voters};
 use quorate_planner::membership::orphans::AFTER_MS;
 use quorate_planner::model::ChangeKind;
 use quorate_proto::limits::REPORT_AT_REST_MS;
 use quorate_proto::v1::{
-    CheckRequest, ClusterStatus, EtcdMember, KubeNode, OperationInfo, Problem, RemovalRequest,
-    StatusRequest,
+    CheckRequest, EtcdMember, KubeNode, OperationInfo, Problem, RemovalRequest,
 };
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -30,19 +26,14 @@ fn late() -> Duration {
     Duration::from_millis(AFTER_MS) + Duration::from_millis(u64::from(3 * REPORT_AT_REST_MS))
 }
 
-async fn formed(distribution: &str, role: &str) -> (Arc<World>, Arc<Store>, Arc<Engine>) {
+async fn formed(distribution: &str, role: &str) -> Cluster {
     let world = World::new(&["n1", "n2", "n3"]);
     world.state().kubernetes = distribution.starts_with("kubeadm");
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
     let mut text = format!("name: c\ndistribution: {distribution}\nnodes:\n");
     for n in 1..=3 {
         text += &format!("  - {{name: n{n}, address: 10.0.0.{n}, roles: [{role}]}}\n");
     }
-    let (operation, _) = apply(&engine, text).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
-    (world, store, engine)
+    bootstrap(world, text).await
 }
 
 fn add(world: &World, name: &str, learner: bool) {
@@ -57,11 +48,6 @@ fn add(world: &World, name: &str, learner: bool) {
 
 fn listed(world: &World) -> bool {
     world.state().members.iter().any(|it| it.id == STRAY)
-}
-
-async fn status(engine: &Engine) -> ClusterStatus {
-    let status = engine.status(WHO, StatusRequest::default()).await;
-    status.expect("status").clusters.remove(0)
 }
 
 async fn orphans(engine: &Engine) -> Vec<Problem> {
@@ -117,8 +103,7 @@ async fn a_member_that_has_started_is_shown_and_goes_on_the_operators_word() {
         let plan = engine.plan_removal(WHO, removal()).await.expect("plan");
         assert_eq!(plan.refusals, []);
         let begun = engine.remove_node(WHO, removal()).await.expect("begun");
-        let record = end(&engine, &begun.operation).await;
-        assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+        done(&engine, &begun.operation).await;
         assert!(!listed(&world));
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
         let record = engine.shared.cluster("c").expect("store").expect("cluster");
@@ -147,8 +132,7 @@ async fn a_joiner_makes_way_for_its_removal_and_is_told_to_wait() {
     add(&world, "", true);
     tokio::time::sleep(Duration::from_secs(1)).await;
     world.state().refused.clear();
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3", "n4"]);
     let mut lines = Vec::new();
     while let Some(event) = told.recv().await {
@@ -172,8 +156,7 @@ async fn the_word_ends_with_the_next_operation() {
     let record = engine.shared.operation(&begun.operation).expect("store");
     assert_eq!(record.expect("operation").state.word(), "running");
     world.state().refused.clear();
-    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    converge(&engine, FILE.to_owned()).await;
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     assert_eq!(record.active.orphan_removal(), None);
     assert!(listed(&world), "it is not to go any more");

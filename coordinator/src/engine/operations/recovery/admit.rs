@@ -18,7 +18,7 @@ use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 
 /// What was asked for, looked at.
-struct Proposal {
+pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
     /// Of the slot, which the recovery takes over.
     pub slot: Option<Revision>,

@@ -3,13 +3,12 @@
 mod snapshots;
 
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start, voters};
-use crate::store::Store;
+use crate::engine::tests::{
+    Cluster, apply, bootstrap, converge, done, edit_node, end, start, voters,
+};
 use quorate_proto::v1::*;
-use std::sync::Arc;
 use std::time::Duration;
 
 const WHO: &str = "admin/test";
@@ -28,18 +27,8 @@ fn file(members: &[&str]) -> String {
     text
 }
 
-async fn formed(members: &[&str]) -> (Arc<World>, Arc<Store>, Arc<Engine>) {
-    let world = World::new(members);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(members)).await.expect("applied");
-    done(&engine, &operation).await;
-    (world, store, engine)
-}
-
-async fn done(engine: &Engine, operation: &str) {
-    let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+async fn formed(members: &[&str]) -> Cluster {
+    bootstrap(World::new(members), file(members)).await
 }
 
 async fn power_off(world: &World, nodes: &[&str]) {
@@ -110,8 +99,7 @@ async fn the_last_survivor_carries_on_and_new_machines_join() {
         world.enroll(name, name);
     }
     let members = ["n1", "n4", "n5"];
-    let (operation, _) = apply(&engine, file(&members)).await.expect("applied");
-    done(&engine, &operation).await;
+    converge(&engine, file(&members)).await;
     whole(&world, &engine, &members, "n1");
 }
 
@@ -227,12 +215,7 @@ async fn a_worse_copy_is_refused() {
         ["refused-better-copy"]
     );
     // One that does not tell may hold more, too.
-    world
-        .state()
-        .nodes
-        .get_mut("n4")
-        .expect("node")
-        .etcd_started = false;
+    edit_node(&world, "n4", |it| it.etcd_started = false);
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(
         refused(&engine, request("n5", &gone)).await,

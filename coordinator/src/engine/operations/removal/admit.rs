@@ -2,7 +2,7 @@
 
 use super::precheck::{self, Case};
 use super::successor::{self, place_successor};
-use crate::engine::observe::current::facts_from;
+use crate::engine::observe::current::{Observation, facts_from};
 use crate::engine::observe::pace;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::ensure_none;
@@ -12,7 +12,7 @@ use crate::engine::state::kind::OperationKind;
 use crate::engine::state::records::ClusterRecord;
 use crate::store::{Entry, Transaction};
 use quorate_planner::health::{Presence, presence};
-use quorate_planner::model::{ActiveOperation, Facts, Intent, Leaving, NodeName, Time};
+use quorate_planner::model::{ActiveOperation, Facts, Intent, Leaving, NodeName};
 use quorate_proto::v1::*;
 
 /// What was asked for, looked at.
@@ -21,9 +21,7 @@ pub struct Proposal {
     /// The record as it would be.
     pub wish: ClusterRecord,
     pub leaving: Leaving,
-    pub intent: Intent,
-    pub facts: Facts,
-    pub now: Time,
+    pub seen: Observation,
     pub refusals: Vec<Problem>,
 }
 
@@ -46,7 +44,6 @@ pub async fn begin(
         None => OperationKind::NodeRemove,
         Some(_) => OperationKind::NodeReplace,
     };
-
     let known = Some(proposal.entry.revision);
     admission
         .begin(kind, proposal.wish, known, Transaction::new())
@@ -105,9 +102,7 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
         entry,
         wish,
         leaving,
-        intent,
-        facts,
-        now,
+        seen: Observation { intent, facts, now },
         refusals,
     })
 }

@@ -42,8 +42,7 @@ fn planned(
         ..PlanRemovalResponse::default()
     };
     if answer.refusals.is_empty() {
-        let (facts, intent) = (&proposal.facts, &proposal.intent);
-        (answer.stages, answer.quorum) = plan::predict(&proposal.wish, facts, intent, proposal.now);
+        (answer.stages, answer.quorum) = plan::predict(&proposal.wish, &proposal.seen);
         answer.warnings = warnings(admission.shared, &proposal, &answer.quorum);
     }
     Ok(answer)
@@ -99,7 +98,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
     }
     for balancer in wish.spec.nodes.iter().filter(|it| it.config.load_balancer) {
         let name = NodeName(balancer.config.name.clone());
-        if config.member && &name != node && !proposal.facts.node(&name).connected {
+        if config.member && &name != node && !proposal.seen.facts.node(&name).connected {
             warnings.push(format!(
                 "{name} cannot be reached: if it serves, requests through it may fail until its health check notices"
             ));

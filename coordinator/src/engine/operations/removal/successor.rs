@@ -1,25 +1,21 @@
 //! Adds the node that replaces a removed one. If a replacement ended after the old node was gone but before the new one
 //! had joined, the same command continues from there.
 
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::operations::refusals::taken_nodes;
 use crate::engine::shared::Shared;
-use crate::engine::state::desired;
 use crate::engine::state::kind::OperationKind;
 use crate::engine::state::records::ClusterRecord;
 use crate::spec::{SpecNode, resolve};
 use crate::store::{Entry, Kind, Prefix, Transaction};
-use quorate_planner::model::{Facts, Intent, Time};
 use quorate_proto::v1::{ApplyResponse, NodeConfig, PlanRemovalResponse, Problem, RemovalRequest};
 use std::net::IpAddr;
 
 pub struct Awaited {
     entry: Entry<ClusterRecord>,
-    intent: Intent,
-    facts: Facts,
-    now: Time,
+    seen: Observation,
 }
 
 /// None: what is asked for is something else.
@@ -51,19 +47,12 @@ pub fn awaited(
             .at(&request.address)
             .next(next));
     }
-    let intent = desired::intent(&entry.value);
-    let now = shared.now();
-    let facts = current_facts(shared, &entry.value, &intent, now)?;
-    Ok(Some(Awaited {
-        entry,
-        intent,
-        facts,
-        now,
-    }))
+    let seen = Observation::of(shared, &entry.value)?;
+    Ok(Some(Awaited { entry, seen }))
 }
 
 /// By what it has reported last, however long ago.
-pub fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
+fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
     let agent = shared.agents.get(node);
     let marks = agent.and_then(|it| it.report.as_ref()?.marks.clone());
     marks.is_some_and(|it| {
@@ -74,7 +63,7 @@ pub fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
 impl Awaited {
     pub fn plan(&self, request: &RemovalRequest) -> PlanRemovalResponse {
         let (record, old, new) = (&self.entry.value, &request.node, &request.successor);
-        let (stages, quorum) = plan::predict(record, &self.facts, &self.intent, self.now);
+        let (stages, quorum) = plan::predict(record, &self.seen);
         PlanRemovalResponse {
             cluster: record.name.clone(),
             node: old.clone(),

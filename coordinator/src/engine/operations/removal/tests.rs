@@ -1,10 +1,9 @@
 //! Removals and replacements over a small world, in virtual time.
 
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::state::records::SlotRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start, voters};
+use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, end, start, voters};
 use crate::store::{Key, Store, Transaction};
 use quorate_planner::model::{Change, ChangeKind, NodeName, Time};
 use quorate_proto::limits::REPORT_AT_WORK_MS;
@@ -39,19 +38,9 @@ fn file(members: &[&str]) -> String {
 
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
-async fn formed(members: &[&str]) -> (Arc<World>, Arc<Store>, Arc<Engine>) {
+async fn formed(members: &[&str]) -> Cluster {
     let names: Vec<&str> = members.iter().copied().chain(["lb"]).collect();
-    let world = World::new(&names);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(members)).await.expect("applied");
-    done(&engine, &operation).await;
-    (world, store, engine)
-}
-
-async fn done(engine: &Engine, operation: &str) {
-    let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    bootstrap(World::new(&names), file(members)).await
 }
 
 fn removal(node: &str) -> RemovalRequest {
@@ -371,8 +360,7 @@ async fn storage_holds_a_removal_back_until_it_is_well() {
         let store = Arc::new(Store::in_memory());
         let engine = start(&world, &store);
         let text = with_check(&["n1", "n2", "n3"]);
-        let (operation, _) = apply(&engine, text.clone()).await.expect("applied");
-        done(&engine, &operation).await;
+        converge(&engine, text.clone()).await;
         let plan = PlanRequest {
             file: text.replace("storage-ok", "anything"),
             ..PlanRequest::default()

@@ -2,7 +2,7 @@
 
 use super::admit::{is_there_already, wanted_rotation};
 use super::{precheck, validate};
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::observe::join_tokens::{self, NEW_LINE};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan::wire_stage;
@@ -42,9 +42,7 @@ pub async fn plan(
     };
     answer.refusals = precheck::refusals(shared, &record, &rotation).await?;
     let planned = record.with(ActiveOperation::Rotation(rotation));
-    let intent = desired::intent(&planned);
-    let now = shared.now();
-    let facts = current_facts(shared, &planned, &intent, now)?;
+    let Observation { intent, facts, now } = Observation::of(shared, &planned)?;
     let tokens = join_tokens::alive(&shared.agents_of(&planned));
     answer.warnings = warnings(&planned, &facts, &intent, &tokens);
     let stages = predict::unroll_rotation(&facts, &intent, now);

@@ -1,7 +1,7 @@
 //! Checks that the cluster is healthy and the new address leads to it, before anything changes.
 
 use crate::engine::execute::query;
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::observe::endpoint;
 use crate::engine::shared::Shared;
 use crate::engine::state::records::ClusterRecord;
@@ -25,9 +25,7 @@ pub async fn refusals(
     if record.active.rotation().is_some() {
         return Ok(Vec::new()); // it goes on; nothing changes without a proof there either
     }
-    let intent = desired::intent(record);
-    let now = shared.now();
-    let facts = current_facts(shared, record, &intent, now)?;
+    let Observation { intent, facts, .. } = Observation::of(shared, record)?;
     let mut refusals = unhealthy(record, &facts, &intent);
     if !refusals.is_empty() {
         return Ok(refusals);

@@ -1,10 +1,9 @@
 //! Rotations over a small world, in virtual time.
 
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start};
+use crate::engine::tests::{Cluster, apply, bootstrap, done, end, start};
 use crate::store::Store;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -36,14 +35,8 @@ fn file() -> String {
     text + &format!("  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n")
 }
 
-async fn formed() -> (Arc<World>, Arc<Store>, Arc<Engine>) {
-    let world = World::new(&["n1", "n2", "n3", "lb"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file()).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
-    (world, store, engine)
+async fn formed() -> Cluster {
+    bootstrap(World::new(&["n1", "n2", "n3", "lb"]), file()).await
 }
 
 fn to_new(soak_seconds: u32) -> RotateEndpointRequest {
@@ -113,8 +106,7 @@ async fn moves_to_the_load_balancer_and_drops_the_old_name_last() {
     }
     let refused = apply(&engine, file()).await.expect_err("joins wait");
     assert_eq!(refused.code, "refused-busy");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
     assert_at(&world, &show(&engine).await, NEW, OLD);
     let state = world.state();
     let orders: Vec<&str> = state.done[before..]
@@ -205,8 +197,7 @@ async fn a_restart_takes_nobody_out_of_the_load_balancers() {
         tokio::time::sleep(Duration::from_secs(25)).await;
         mute(false);
         connected(&world, &["n1"]).await;
-        let record = end(&engine, &operation).await;
-        assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+        done(&engine, &operation).await;
         assert_at(&world, &show(&engine).await, NEW, OLD);
         assert_eq!(pools_changed(&world), pools, "killed after {kill_after}");
         engine.stop();
@@ -274,8 +265,7 @@ async fn a_node_that_is_away_holds_up_only_the_drop() {
     assert!(!serving(&world, "n3").contains(&NEW.to_owned()));
     // It comes back, is brought along, and the drop follows.
     world.state().nodes.get_mut("n3").expect("n3").alive = true;
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
     assert_at(&world, &show(&engine).await, NEW, OLD);
 }
 
@@ -291,8 +281,7 @@ async fn the_operators_word_drops_without_the_absent_who_follow_later() {
         without_absent: true,
     };
     let begun = engine.drop_endpoint(WHO, word).await.expect("taken");
-    let record = end(&engine, &begun.operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &begun.operation).await;
     let in_pool = |world: &World| {
         let view = world.state().nodes["lb"]
             .balancer
@@ -331,8 +320,7 @@ async fn nothing_is_dropped_while_somebody_dials_the_old_address() {
     let shown = show(&engine).await.rotation.expect("still there");
     assert_eq!(shown.stage, "soak");
     world.state().nodes.get_mut("n2").expect("n2").dials = 0;
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &operation).await;
     assert_at(&world, &show(&engine).await, NEW, OLD);
 }
 

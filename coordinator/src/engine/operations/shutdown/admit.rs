@@ -1,10 +1,9 @@
 //! Validates a request to stop or start a cluster, and starts the operation. A stop first waits for a snapshot.
 
 use crate::engine::execute::{snapshots, storage};
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{self, ensure_none};
-use crate::engine::state::desired;
 use crate::engine::state::kind::OperationKind;
 use crate::engine::state::records::ClusterRecord;
 use crate::store::{Entry, Key, Transaction};
@@ -87,8 +86,7 @@ pub fn consider(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
         }
     };
     let record = &entry.value;
-    let intent = desired::intent(record);
-    let facts = current_facts(shared, record, &intent, shared.now())?;
+    let Observation { intent, facts, .. } = Observation::of(shared, record)?;
     let nothing_to_do = match (record.active.shutdown(), wanted) {
         (None, Wanted::Running) => true,
         (None, Wanted::Stopped | Wanted::Forgotten) => false,

@@ -1,11 +1,10 @@
 //! Plans and admits `quorate cluster forget`, which frees a cluster's name and machines. It is allowed at any time,
 //! because it is the way out of a cluster that can be neither bootstrapped nor repaired.
 
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::ensure_none;
 use crate::engine::shared::Shared;
-use crate::engine::state::desired;
 use crate::engine::state::kind::OperationKind;
 use crate::engine::state::records::ClusterRecord;
 use crate::store::{Entry, Key, Transaction};
@@ -84,8 +83,7 @@ pub async fn begin(
 fn consider(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem> {
     let entry = shared.cluster_entry(&request.forget)?;
     let record = &entry.value;
-    let intent = desired::intent(record);
-    let facts = current_facts(shared, record, &intent, shared.now())?;
+    let facts = Observation::of(shared, record)?.facts;
     let names = record.spec.nodes.iter().map(|node| &node.config.name);
     let (reset, away) = names
         .filter(|name| request.reset && !facts.is_clean(&NodeName((*name).clone())))

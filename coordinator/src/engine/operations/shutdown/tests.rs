@@ -1,10 +1,10 @@
 //! Stops and starts over a small world, in virtual time.
 
 use crate::engine::agents::AgentEvent;
-use crate::engine::api::EngineApi;
-use crate::engine::api::service::Engine;
+use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start};
+use crate::engine::tests::file;
+use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, start};
 use crate::store::Store;
 use quorate_planner::operations::shutdown::AWAITED_MS;
 use quorate_proto::v1::*;
@@ -12,30 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const WHO: &str = "admin/test";
-const FILE: &str = "name: c
-distribution: etcd
-loadBalancer: {mode: managed}
-nodes:
-  - {name: n1, address: 10.0.0.1, roles: [etcd]}
-  - {name: n2, address: 10.0.0.2, roles: [etcd]}
-  - {name: n3, address: 10.0.0.3, roles: [etcd]}
-  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}
-";
 /// Until silence is noticed.
 const NOTICED: Duration = Duration::from_secs(60);
 
-async fn formed() -> (Arc<World>, Arc<Store>, Arc<Engine>) {
-    let world = World::new(&["n1", "n2", "n3", "lb"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
-    done(&engine, &operation).await;
-    (world, store, engine)
-}
-
-async fn done(engine: &Engine, operation: &str) {
-    let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+async fn formed() -> Cluster {
+    bootstrap(World::new(&["n1", "n2", "n3", "lb"]), file(3, true)).await
 }
 
 fn asked(on: bool) -> PowerRequest {
@@ -99,7 +80,7 @@ async fn stops_in_order_stays_so_and_starts() {
     let before = world.state().done.len();
     tokio::time::sleep(Duration::from_secs(3_600)).await;
     assert_eq!(world.state().done.len(), before);
-    let refused = apply(&engine, FILE.to_owned()).await.expect_err("stopped");
+    let refused = apply(&engine, file(3, true)).await.expect_err("stopped");
     assert_eq!(refused.code, "refused-stopped", "{refused}");
     let removal = RemovalRequest {
         node: "n3".into(),
@@ -196,9 +177,8 @@ async fn storage_that_is_not_well_stops_nothing() {
     let world = World::new(&["n1", "n2", "n3", "lb"]);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
-    let text = format!("{FILE}storage: {{check: {{command: [/usr/local/sbin/storage-ok]}}}}\n");
-    let (operation, _) = apply(&engine, text).await.expect("applied");
-    done(&engine, &operation).await;
+    let text = file(3, true) + "storage: {check: {command: [/usr/local/sbin/storage-ok]}}\n";
+    converge(&engine, text).await;
     world.state().storage = Some("1 of 3 copies".to_owned());
     let refused = engine
         .set_power(WHO, asked(false))

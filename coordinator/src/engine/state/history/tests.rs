@@ -1,7 +1,6 @@
 use super::*;
-use crate::engine::api::EngineApi;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start};
+use crate::engine::tests::{apply, done, start};
 use std::sync::Arc;
 
 const FILE: &str =
@@ -22,7 +21,7 @@ async fn failed_tries_of_an_operation_that_succeeded_survive_a_restart() {
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
     let (id, _) = apply(&engine, FILE.to_owned()).await.unwrap();
-    assert_eq!(end(&engine, &id).await.state.word(), "done");
+    done(&engine, &id).await;
     engine.stop();
 
     let shown = start(&world, &store).show_operation(&id).unwrap();

@@ -1,6 +1,7 @@
 //! Recoveries from a snapshot.
 
 use super::*;
+use crate::engine::tests::done;
 
 fn back_to(snapshot: &str, from: &str, without: &[&str]) -> RecoveryRequest {
     RecoveryRequest {

@@ -1,6 +1,7 @@
 //! Another voter dies between the stop of a member that leaves and its removal.
 
 use super::*;
+use crate::engine::tests::done;
 
 const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::engine::agents::AgentEvent;
+use crate::engine::tests::{converge, done};
 
 #[tokio::test(start_paused = true)]
 async fn the_founder_is_replaced_by_a_machine_of_the_same_name() {
@@ -154,8 +155,7 @@ async fn a_worker_that_was_unfit_is_replaced() {
     };
     let first = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n".to_owned()
         + &node("n1", "control-plane");
-    let (operation, _) = apply(&engine, first.clone()).await.expect("applied");
-    done(&engine, &operation).await;
+    converge(&engine, first.clone()).await;
     world.state().nodes.get_mut("n2").expect("n2").unfit = true;
     let both = first + &node("n2", "worker");
     let (operation, _) = apply(&engine, both).await.expect("applied");

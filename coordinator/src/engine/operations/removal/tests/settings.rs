@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::engine::state::records::ClusterRecord;
+use crate::engine::tests::done;
 
 const API_FLAG: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
                         apiServer: {extraArgs: [{name: audit-log-maxage, value: '7'}]}}";

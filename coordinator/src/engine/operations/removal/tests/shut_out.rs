@@ -1,6 +1,7 @@
 //! The coordinator dies between the revocation of a node that has left and the end of its removal.
 
 use super::*;
+use crate::engine::tests::done;
 
 #[tokio::test(start_paused = true)]
 async fn a_machine_that_needed_no_reset_is_not_waited_for_afterwards() {

@@ -1,6 +1,7 @@
 //! Members that are away for a part of the rotation.
 
 use super::*;
+use crate::engine::tests::done;
 
 /// It has the new name already, and would pass for one that missed nothing.
 #[tokio::test(start_paused = true)]
@@ -15,8 +16,7 @@ async fn a_member_that_missed_only_the_drop_loses_the_old_name_too() {
         without_absent: true,
     };
     let begun = engine.drop_endpoint(WHO, word).await.expect("taken");
-    let record = end(&engine, &begun.operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &begun.operation).await;
     assert!(serving(&world, "n3").contains(&OLD.to_owned()));
     world.state().nodes.get_mut("n3").expect("n3").alive = true;
     tokio::time::sleep(Duration::from_secs(60)).await;

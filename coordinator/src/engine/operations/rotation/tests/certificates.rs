@@ -1,6 +1,7 @@
 //! New names and new certificates, at an endpoint that stays.
 
 use super::*;
+use crate::engine::tests::done;
 
 #[tokio::test(start_paused = true)]
 async fn names_are_added_and_dropped() {
@@ -14,7 +15,7 @@ async fn names_are_added_and_dropped() {
         .set_names(WHO, ask(&["API.example"], &[]))
         .await
         .expect("begun");
-    assert_eq!(end(&engine, &begun.operation).await.state.word(), "done");
+    done(&engine, &begun.operation).await;
     for node in ["n1", "n2", "n3"] {
         assert!(
             serving(&world, node).contains(&"api.example".to_owned()),
@@ -30,7 +31,7 @@ async fn names_are_added_and_dropped() {
         .set_names(WHO, ask(&[], &["api.example"]))
         .await
         .expect("begun");
-    assert_eq!(end(&engine, &begun.operation).await.state.word(), "done");
+    done(&engine, &begun.operation).await;
     for node in ["n1", "n2", "n3"] {
         assert!(
             !serving(&world, node).contains(&"api.example".to_owned()),
@@ -47,8 +48,7 @@ async fn certificates_are_renewed_once_when_asked_and_by_themselves_in_time() {
         nodes: Vec::new(),
     };
     let begun = engine.renew_cluster_certificates(WHO, request).await;
-    let record = end(&engine, &begun.expect("begun").operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &begun.expect("begun").operation).await;
     assert_eq!(renewals(&world), ["n1", "n2", "n3"]);
 
     tokio::time::sleep(Duration::from_secs(60)).await;
@@ -90,7 +90,6 @@ async fn certificates_that_have_all_ended_are_said_to_have_and_renewed_one_by_on
         nodes: Vec::new(),
     };
     let begun = engine.renew_cluster_certificates(WHO, request).await;
-    let record = end(&engine, &begun.expect("begun").operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &begun.expect("begun").operation).await;
     assert_eq!(renewals(&world), ["n1", "n2", "n3"]);
 }

@@ -1,6 +1,7 @@
 //! Renewals and repairs that fail, or wait for a machine that is gone: neither stands in the way of what is asked for next.
 
 use super::*;
+use crate::engine::tests::ends;
 use crate::engine::tests::voters;
 
 async fn renew(engine: &Engine) -> Result<String, Problem> {
@@ -10,12 +11,6 @@ async fn renew(engine: &Engine) -> Result<String, Problem> {
     };
     let begun = engine.renew_cluster_certificates(WHO, request).await?;
     Ok(begun.operation)
-}
-
-async fn ends(engine: &Engine, operation: &str, word: &str) -> Problem {
-    let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), word, "{:?}", record.problem);
-    record.problem.unwrap_or_default()
 }
 
 #[tokio::test(start_paused = true)]

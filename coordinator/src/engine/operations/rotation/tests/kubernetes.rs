@@ -1,15 +1,14 @@
 //! Rotations of a Kubernetes cluster: files, objects and kube-proxy carry the address too.
 
 use super::*;
+use crate::engine::tests::{Cluster, bootstrap, done};
 
 const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
 
 /// Three control planes, two workers and a load balancer, at the first one's address.
-async fn formed() -> (Arc<World>, Arc<Store>, Arc<Engine>) {
+async fn formed() -> Cluster {
     let world = World::new(&NODES);
     world.state().kubernetes = true;
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
     let mut text = format!(
         "name: c\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: {OLD}:6443\nloadBalancer: {{mode: managed}}\nnodes:\n"
     );
@@ -22,10 +21,7 @@ async fn formed() -> (Arc<World>, Arc<Store>, Arc<Engine>) {
     text.push_str(&format!(
         "  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n"
     ));
-    let (operation, _) = apply(&engine, text).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
-    (world, store, engine)
+    bootstrap(world, text).await
 }
 
 /// Every place holds the new address, and no object names the old one.
@@ -175,8 +171,7 @@ async fn a_kube_proxy_that_moved_by_itself_is_brought_back() {
         cluster: "c".into(),
     };
     let begun = engine.roll_back_endpoint(WHO, request).await;
-    let record = end(&engine, &begun.expect("begun").operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    done(&engine, &begun.expect("begun").operation).await;
     assert_at(&world, &show(&engine).await, OLD, NEW);
     let state = world.state();
     assert!(!state.nodes["n4"].proxy_strays);
@@ -197,8 +192,7 @@ async fn the_address_of_kubernetes_own_service_cannot_be_dropped() {
     // It may have been asked for all the same.
     for request in [names(service(), vec![]), names(vec![], service())] {
         let begun = engine.set_names(WHO, request).await.expect("begun");
-        let record = end(&engine, &begun.operation).await;
-        assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+        done(&engine, &begun.operation).await;
         assert!(serving(&world, "n2").contains(&service()[0]));
     }
 }

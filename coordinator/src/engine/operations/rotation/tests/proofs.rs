@@ -1,10 +1,9 @@
 //! What a node is told to find behind an address.
 
 use super::*;
-use crate::engine::observe::current::current_facts;
+use crate::engine::observe::current::Observation;
 use crate::engine::observe::endpoint::behind_target;
-use crate::engine::state::desired;
-use quorate_planner::model::{ActiveOperation, Address, Time};
+use quorate_planner::model::{ActiveOperation, Address};
 
 /// A node that looked for the others there would find the address wrong.
 #[tokio::test(start_paused = true)]
@@ -13,9 +12,9 @@ async fn behind_a_members_own_address_is_that_member_alone() {
     rotate(&engine, 60).await;
     let shared = &engine.shared;
     let record = shared.cluster_entry("c").expect("c").value;
-    let mut intent = desired::intent(&record);
-    let facts = current_facts(shared, &record, &intent, Time(shared.now_ms()));
-    let facts = facts.expect("facts");
+    let Observation {
+        mut intent, facts, ..
+    } = Observation::of(shared, &record).expect("facts");
     let all = vec!["n1", "n2", "n3"];
     for (host, external, names) in [
         ("10.0.0.2", false, vec!["n2"]),
