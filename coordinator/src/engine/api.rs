@@ -10,18 +10,14 @@ mod watch;
 
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
-use crate::engine::operations::admission::Admission;
 use crate::engine::operations::{
-    apply, drill, orphan_removal, recovery, removal, renewal, rotation, shutdown,
+    self, Admission, apply, drill, orphan_removal, recovery, removal, renewal, rotation, shutdown,
 };
 use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
-use crate::engine::state::artifacts::ArtifactChoice;
-use crate::engine::state::errors::{stored, unknown_operation};
-use crate::engine::state::history;
 use crate::engine::state::node_index::Homes;
-use crate::engine::state::records::OperationRecord;
-use crate::engine::{clock, controllers, operations};
+use crate::engine::state::{ArtifactChoice, OperationRecord, history, stored, unknown_operation};
+use crate::engine::{clock, controllers};
 use crate::store::{Kind, Prefix, Store};
 use quorate_proto::v1::*;
 use status::cache::StatusCache;

@@ -18,3 +18,5 @@ pub mod query;
 pub mod results;
 pub mod snapshots;
 pub mod storage;
+
+pub use context::Context;

@@ -17,6 +17,8 @@ pub mod sources;
 pub mod tracker;
 pub mod view;
 
+pub use current::{Observation, facts_from};
 pub use facts::facts;
 pub use pace::FRESH_AT_REST_MS;
 pub use sources::Sources;
+pub use view::{StoredView, View};

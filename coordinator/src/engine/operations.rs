@@ -21,12 +21,14 @@ pub mod renewal;
 pub mod rotation;
 pub mod shutdown;
 
+pub use admission::Admission;
+pub use operation::{CancelRefusal, Effect, OnFailure, Operation};
+
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
-use admission::{Admission, Notify};
-use operation::Operation;
+use crate::engine::state::ClusterRecord;
+use admission::Notify;
 use quorate_planner::model::ActiveOperation;
-use quorate_proto::v1::Problem;
+
 use std::sync::Arc;
 
 /// The one place that dispatches on the operation. The compiler reports a variant that is missing here.
@@ -47,17 +49,12 @@ pub fn current(record: &ClusterRecord) -> Option<&dyn Operation> {
     record.active.current().map(of)
 }
 
-/// The error for a request that has to wait for the cluster's active operation.
-pub fn conflict(record: &ClusterRecord) -> Option<Problem> {
-    current(record)?.conflict(record)
-}
-
 /// `notify` makes the cluster's loop pick up a new operation once it is stored.
 pub fn admission<'a>(shared: &'a Arc<Shared>, caller: &'a str, notify: Notify) -> Admission<'a> {
     Admission {
         shared,
         caller,
-        conflict,
+        current,
         notify,
     }
 }

@@ -11,9 +11,10 @@ use crate::engine::events::status::StatusEvents;
 use crate::engine::mutex::lock;
 pub use crate::engine::state::artifacts::ArtifactChoice; // TEMP
 use crate::engine::state::cache::{CachedCluster, ClusterCache};
-use crate::engine::state::errors::{stored, unknown_cluster};
 use crate::engine::state::node_index::{Homes, NodeIndex};
-use crate::engine::state::records::{ClusterRecord, OperationRecord, OrderRecord, SlotRecord};
+use crate::engine::state::{
+    ClusterRecord, OperationRecord, OrderRecord, SlotRecord, stored, unknown_cluster,
+};
 use crate::meters::METERS;
 use crate::store::{Entry, Key, Kind, Prefix, Revision, Store, Transaction};
 use inbox::LoopEvent;
@@ -378,9 +379,9 @@ impl Shared {
         }
     }
 
-    /// Gives the result to whoever asked this node; hands it back if nobody did. Another node's word is not the answer,
+    /// Gives the result to whoever asked this node, and acknowledges it; hands it back if nobody did. Another node's word is not the answer,
     /// whatever id it carries.
-    pub fn answer(&self, node: &str, done: OrderDone) -> Option<OrderDone> {
+    pub fn answer(&self, node: &str, done: Box<OrderDone>) -> Option<Box<OrderDone>> {
         let id = done
             .result
             .as_ref()
@@ -392,8 +393,10 @@ impl Shared {
         }
         if let Some(ask) = asks.remove(&id) {
             // The asker may have lost patience.
-            let _ = ask.answer.send(done);
+            let _ = ask.answer.send(*done);
         }
+        drop(asks);
+        self.acknowledge(node, &id);
         None
     }
 }

@@ -13,3 +13,11 @@ pub mod load_balancer;
 pub mod node_index;
 pub mod pending_settings;
 pub mod records;
+
+pub use artifacts::ArtifactChoice;
+pub use errors::{stored, unknown_cluster, unknown_operation};
+pub use kind::OperationKind;
+pub use records::{
+    COORDINATOR, ClusterRecord, FindingsRecord, IsolationRecord, OperationRecord, OperationState,
+    OrderRecord, SlotRecord,
+};

@@ -5,7 +5,7 @@ pub use harness::*;
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::shared::{Decide, Shared};
-use crate::engine::state::records::{ClusterRecord, OperationRecord};
+use crate::engine::state::{ClusterRecord, OperationRecord};
 use crate::engine::testing::World;
 use crate::store::{Key, Store, Transaction};
 use quorate_planner::model::{NodeName, StepKind, Time, Trouble};
@@ -39,10 +39,11 @@ async fn restore(world: &World, store: &Store, record: &ClusterRecord) {
 
 #[tokio::test(start_paused = true)]
 async fn forms_three_then_five() {
-    let world = World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    converge(&engine, file(3, true)).await;
+    let (world, _, engine) = bootstrap(
+        World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]),
+        file(3, true),
+    )
+    .await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);
 
     let (none, nothing) = apply(&engine, file(3, true)).await.expect("again");
@@ -120,10 +121,8 @@ async fn who_is_unfit_is_told_without_waiting_for_who_is_away() {
 #[tokio::test(start_paused = true)]
 async fn members_try_the_ports_of_a_newcomer() {
     for (times, word) in [(2, "done"), (3, "failed")] {
-        let world = World::new(&["n1", "n2", "n3", "n4"]);
-        let store = Arc::new(Store::in_memory());
-        let engine = start(&world, &store);
-        converge(&engine, file(3, false)).await;
+        let (world, _, engine) =
+            bootstrap(World::new(&["n1", "n2", "n3", "n4"]), file(3, false)).await;
         if let Some(node) = world.state().nodes.get_mut("n2") {
             node.peer_away = times;
         }

@@ -5,12 +5,10 @@
 mod tests;
 
 use crate::engine::execute::interrupt;
-use crate::engine::operations;
-use crate::engine::operations::operation::CancelRefusal;
+use crate::engine::operations::{self, CancelRefusal};
 use crate::engine::reconcile::failure::NAMED;
 use crate::engine::shared::Shared;
-use crate::engine::state::errors::{stored, unknown_operation};
-use crate::engine::state::records::{ClusterRecord, OperationRecord};
+use crate::engine::state::{ClusterRecord, OperationRecord, stored, unknown_operation};
 use crate::store::{Key, Transaction};
 use quorate_planner::model::ChangeKind;
 use quorate_proto::v1::{CancelOperationResponse, Problem};

@@ -4,7 +4,7 @@ use crate::authority::{AGENT_VALIDITY, NodeRecord};
 use crate::engine::agents::AgentState;
 use crate::engine::observe::certificates::{AGENT, judge};
 use crate::engine::shared::Shared;
-use crate::engine::state::records::{COORDINATOR, ClusterRecord};
+use crate::engine::state::{COORDINATOR, ClusterRecord};
 use crate::pages;
 use crate::store::Key;
 use quorate_proto::v1::{

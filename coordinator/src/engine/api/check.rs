@@ -7,12 +7,10 @@ use super::endpoint;
 use super::status::{self, dead_nodes};
 use crate::engine::agents::AgentState;
 use crate::engine::execute::{orders, snapshots};
-use crate::engine::observe::components;
-use crate::engine::observe::current::Observation;
-use crate::engine::operations::operation::Operation;
+use crate::engine::observe::{Observation, components};
+use crate::engine::operations::Operation;
 use crate::engine::shared::Shared;
-use crate::engine::state::desired;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, desired};
 
 use quorate_planner::operations::renewal;
 use quorate_proto::v1::order::Action;

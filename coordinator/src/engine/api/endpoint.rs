@@ -3,11 +3,9 @@
 mod dns;
 
 use crate::engine::agents::AgentState;
-use crate::engine::observe::current::facts_from;
-use crate::engine::observe::{join_tokens, pace};
+use crate::engine::observe::{facts_from, join_tokens, pace};
 use crate::engine::shared::Shared;
-use crate::engine::state::desired;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, desired};
 use crate::spec::file::Mode;
 use quorate_planner::health::{reachable, sans};
 use quorate_planner::model::{Facts, Intent, NodeIntent, NodeName, Observed, Stage};

@@ -1,7 +1,7 @@
 //! Signs a user's client certificate on a control plane, because the cluster's CAs never leave the control planes.
 
 use crate::engine::execute::query;
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::shared::Shared;
 use crate::store::Transaction;
 use quorate_planner::health;

@@ -1,10 +1,9 @@
 //! Updates the cluster's record with what the nodes report. Each function returns whether the record changed.
 
-use crate::engine::execute::context::Context;
-use crate::engine::observe::isolation;
-use crate::engine::observe::view::View;
+use crate::engine::execute::Context;
+use crate::engine::observe::{View, isolation};
 use crate::engine::operations::rotation::admit;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
 use quorate_planner::model::{ActiveOperation, Intent, NodeName, Rotation, Stage};

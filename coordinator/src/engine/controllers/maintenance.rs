@@ -1,10 +1,9 @@
 //! Repairs the endpoint on nodes that were unreachable during a rotation, and renews certificates before they expire.
 
-use crate::engine::observe::certificates;
-use crate::engine::observe::view::View;
-use crate::engine::operations::admission::Admission;
+use crate::engine::observe::{View, certificates};
+use crate::engine::operations::Admission;
 use crate::engine::operations::rotation::admit;
-use crate::engine::state::kind::OperationKind;
+use crate::engine::state::OperationKind;
 use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, Time};
 use quorate_planner::operations::rotation;

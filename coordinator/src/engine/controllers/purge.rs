@@ -1,9 +1,9 @@
 //! Removes a node that has been dead for long enough, with the same checks as `quorate node remove NAME --dead`.
 
-use crate::engine::observe::view::View;
-use crate::engine::operations::admission::Admission;
+use crate::engine::observe::View;
+use crate::engine::operations::Admission;
 use crate::engine::operations::removal::admit;
-use crate::engine::state::records::COORDINATOR;
+use crate::engine::state::COORDINATOR;
 use crate::store::Transaction;
 use quorate_planner::model::NodeName;
 use quorate_proto::v1::{Problem, RemovalRequest};

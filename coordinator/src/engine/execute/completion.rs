@@ -2,9 +2,8 @@
 
 use super::context::Context;
 use crate::engine::events::progress::ProgressReporter;
-use crate::engine::observe::view::View;
-use crate::engine::state::history;
-use crate::engine::state::records::{ClusterRecord, OperationRecord, OperationState};
+use crate::engine::observe::View;
+use crate::engine::state::{ClusterRecord, OperationRecord, OperationState, history};
 use crate::store::Key;
 use quorate_planner::model::StepKind;
 use quorate_planner::round;

@@ -4,10 +4,10 @@
 use super::pacer::Pacer;
 use crate::engine::events::progress::ProgressReporter;
 use crate::engine::observe::observer::Observer;
-use crate::engine::observe::view::{StoredView, View};
+use crate::engine::observe::{StoredView, View};
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::LoopEvent;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::store::Transaction;
 use quorate_planner::model::{MAX_ATTEMPTS, NodeName, Running, StepKind, Time, Trouble};
 use quorate_proto::v1::Problem;

@@ -2,8 +2,8 @@
 
 use super::context::Context;
 use super::interrupt::Interrupts;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::OrderRecord;
+use crate::engine::observe::View;
+use crate::engine::state::OrderRecord;
 use crate::store::{Key, Transaction};
 use quorate_proto::v1::{Order, Problem};
 use std::sync::Arc;

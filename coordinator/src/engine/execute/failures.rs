@@ -1,9 +1,9 @@
 //! Handles orders that fail or never return a result.
 
 use super::context::Context;
-use crate::engine::observe::view::{StoredView, View};
+use crate::engine::observe::{StoredView, View};
+use crate::engine::state::OrderRecord;
 use crate::engine::state::history::{self, Step, is_not_yet};
-use crate::engine::state::records::OrderRecord;
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::join::JOINER_SILENT_MS;
 use quorate_planner::model::{LostWhen, NodeName, StepKind, Trouble};

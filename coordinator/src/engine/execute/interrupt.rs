@@ -1,9 +1,9 @@
 //! Asks agents to end orders early: those of a cancelled operation, and those that use a `kubernetes.config` that has
 //! since been replaced.
 
-use crate::engine::observe::view::View;
+use crate::engine::observe::View;
 use crate::engine::shared::Shared;
-use crate::engine::state::records::OrderRecord;
+use crate::engine::state::OrderRecord;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{CancelOrder, coordinator_message};
 use std::collections::BTreeSet;

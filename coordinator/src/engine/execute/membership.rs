@@ -3,9 +3,8 @@
 use super::context::Context;
 use super::orders::OrderBuilder;
 use super::{delivery, failures};
-use crate::engine::observe::view::View;
-use crate::engine::state::history;
-use crate::engine::state::records::{ClusterRecord, SlotRecord};
+use crate::engine::observe::View;
+use crate::engine::state::{ClusterRecord, SlotRecord, history};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::reason;
 use quorate_planner::model::{

@@ -6,11 +6,10 @@ mod machine;
 pub mod ports;
 pub mod storage;
 
+use crate::engine::observe::View;
 use crate::engine::observe::endpoint::behind_target;
-use crate::engine::observe::view::View;
 use crate::engine::shared::Shared;
-use crate::engine::state::records::{ClusterRecord, OrderRecord};
-use crate::engine::state::{desired, load_balancer};
+use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
 use quorate_planner::model::{
     Address, DRAIN_SECONDS, Facts, Intent, MANIFEST_WAIT_SECONDS, MembershipStep, NodeName,

@@ -1,7 +1,7 @@
 //! Records when a dead node is taken out of service and when it returns.
 
-use crate::engine::observe::view::View;
-use crate::engine::state::records::{COORDINATOR, ClusterRecord};
+use crate::engine::observe::View;
+use crate::engine::state::{COORDINATOR, ClusterRecord};
 use crate::store::Transaction;
 use quorate_planner::model::{NodeName, OutOfService};
 

@@ -1,8 +1,7 @@
 //! Tells each agent how often to report.
 
 use crate::engine::observe::pace::{heartbeat_ms, is_watched, watched_ms, worker_ms};
-use crate::engine::observe::view::{StoredView, View};
-use crate::engine::observe::{endpoint, isolation, liveness};
+use crate::engine::observe::{StoredView, View, endpoint, isolation, liveness};
 use crate::engine::shared::Shared;
 use quorate_planner::controllers::dead;
 use quorate_planner::model::NodeIntent;

@@ -1,7 +1,7 @@
 //! Decides whether a failed preflight check is retried. A retry changes nothing on the node, and an operation should
 //! not fail because a machine is still booting.
 
-use crate::engine::state::records::FindingsRecord;
+use crate::engine::state::FindingsRecord;
 use quorate_planner::model::{Intent, MAX_ATTEMPTS, NodeIntent, StepKind, Trouble};
 use quorate_proto::v1::{Finding, Severity};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::orders;
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{OrderResult, OrderStatus, Problem};
 

@@ -3,11 +3,10 @@
 
 use super::context::Context;
 use super::{failures, out_of_service, preflight_retry, storage};
+use crate::engine::observe::StoredView;
 use crate::engine::observe::sources::Ended;
-use crate::engine::observe::view::StoredView;
 use crate::engine::state::history::{self, Step};
-use crate::engine::state::pending_settings::{self};
-use crate::engine::state::records::{ClusterRecord, FindingsRecord, OrderRecord};
+use crate::engine::state::{ClusterRecord, FindingsRecord, OrderRecord, pending_settings};
 use crate::sessions::Share;
 use crate::store::{Key, Transaction};
 use quorate_planner::model::{ActiveOperation, NodeName, StepKind};

@@ -6,7 +6,7 @@ mod tests;
 
 use super::{orders, query};
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::store::Transaction;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;

@@ -3,10 +3,9 @@
 use super::context::Context;
 use super::orders::storage::action;
 use super::query;
-use crate::engine::observe::view::StoredView;
+use crate::engine::observe::StoredView;
 use crate::engine::shared::Shared;
-use crate::engine::state::desired;
-use crate::engine::state::records::{ClusterRecord, OrderRecord};
+use crate::engine::state::{ClusterRecord, OrderRecord, desired};
 use quorate_planner::health;
 use quorate_planner::model::{Answer, Facts, NodeName, Verdict};
 use quorate_proto::v1::order::Action;

@@ -1,7 +1,7 @@
 //! Classifies certificates by their expiry, and finds those that are due for renewal.
 
 use crate::engine::agents::AgentState;
-use crate::engine::state::records::{COORDINATOR, ClusterRecord};
+use crate::engine::state::{COORDINATOR, ClusterRecord};
 use quorate_planner::model::{NodeName, Renewal};
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 
 use super::pace::FRESH_AT_REST_MS;
 use crate::engine::agents::AgentState;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::model::Time;
 use quorate_proto::v1::{CheckLine, Finding, Severity};
 use std::collections::BTreeMap;

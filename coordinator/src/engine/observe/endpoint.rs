@@ -3,8 +3,7 @@
 
 use super::certificates::issued_unix;
 use super::sources::{Sources, fresh_report};
-use crate::engine::state::records::ClusterRecord;
-use crate::engine::state::{desired, load_balancer};
+use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use crate::spec::address::parse_host;
 use quorate_planner::model::*;
 use quorate_proto::v1::{CarrierKind, ClusterObjects, Endpoint, NodeReport, ServingMember};

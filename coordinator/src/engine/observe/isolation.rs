@@ -2,7 +2,7 @@
 //! the current terms and that is stored, because it may be silent from then on.
 
 use crate::engine::agents::AgentState;
-use crate::engine::state::records::{ClusterRecord, IsolationRecord};
+use crate::engine::state::{ClusterRecord, IsolationRecord};
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::controllers::dead;
 use quorate_planner::model::{Intent, NodeName};

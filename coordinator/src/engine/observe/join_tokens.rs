@@ -2,8 +2,7 @@
 //! commands and never sees the tokens' secrets, so it only reports them.
 
 use crate::engine::agents::AgentState;
-use crate::engine::state::desired;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, desired};
 use quorate_proto::v1::EndpointCarrier;
 use std::collections::{BTreeMap, BTreeSet};
 

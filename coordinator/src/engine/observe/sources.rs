@@ -2,7 +2,7 @@
 
 use super::pace;
 use crate::engine::agents::AgentState;
-use crate::engine::state::records::{ClusterRecord, FindingsRecord};
+use crate::engine::state::{ClusterRecord, FindingsRecord};
 use quorate_planner::model::{Answer, Intent, NodeName, Time};
 use quorate_planner::model::{Change, Running, Trouble};
 use quorate_proto::v1::NodeReport;

@@ -1,9 +1,7 @@
 //! The snapshot of a cluster that one round of its loop works on.
 
 use crate::engine::agents::AgentState;
-use crate::engine::state::records::{
-    COORDINATOR, ClusterRecord, OperationRecord, OrderRecord, SlotRecord,
-};
+use crate::engine::state::{COORDINATOR, ClusterRecord, OperationRecord, OrderRecord, SlotRecord};
 use crate::store::{Key, Revision, Transaction};
 use quorate_planner::model::{Facts, Intent, Time};
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
 //! Checks that a cluster is free for a new operation, and stores the operation. The write fails if the cluster's record
 //! has changed since it was read.
 
+use super::operation::Operation;
 use super::refusals::{self, busy};
 use crate::engine::shared::Shared;
-use crate::engine::state::errors::stored;
-use crate::engine::state::history;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::{ClusterRecord, OperationRecord, OperationState, SlotRecord};
+use crate::engine::state::{
+    ClusterRecord, OperationKind, OperationRecord, OperationState, SlotRecord, history, stored,
+};
 use crate::store::{Entry, Key, Revision, StoreError, Transaction};
 use quorate_planner::model::ChangeKind;
 use quorate_proto::v1::{ApplyResponse, Problem};
@@ -21,12 +21,17 @@ pub struct Admission<'a> {
     pub shared: &'a Arc<Shared>,
     /// The identity that the audit log records.
     pub caller: &'a str,
-    /// Asks whichever operation is active, so that no operation has to know the others.
-    pub conflict: fn(&ClusterRecord) -> Option<Problem>,
+    /// Gives access to whichever operation is active, so that no operation has to import the others.
+    pub current: fn(&ClusterRecord) -> Option<&dyn Operation>,
     pub notify: Notify,
 }
 
 impl Admission<'_> {
+    /// The error for a request that has to wait for the cluster's active operation.
+    pub fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
+        (self.current)(record)?.conflict(record)
+    }
+
     /// Returns the cluster's record if the cluster is bootstrapped and nothing is in progress in it.
     pub fn idle(&self, name: &str) -> Result<Entry<ClusterRecord>, Problem> {
         self.idle_except(name, "")
@@ -36,15 +41,14 @@ impl Admission<'_> {
     /// returns or is removed.
     pub fn idle_except(&self, name: &str, joiner: &str) -> Result<Entry<ClusterRecord>, Problem> {
         let entry = self.shared.cluster_entry(name)?;
-        if let Some(problem) = (self.conflict)(&entry.value) {
+        if let Some(problem) = self.conflict(&entry.value) {
             return Err(problem);
         }
         if let Some(operation) = &entry.value.operation {
-            return Err(
-            busy(&entry.value, "an operation is under way").next(format!(
+            let next = format!(
                 "quorate operation watch {operation}, then ask again; to give it up: quorate operation cancel {operation}"
-            )),
-        );
+            );
+            return Err(busy(&entry.value, "an operation is under way").next(next));
         }
         let joins =
             |it: &SlotRecord| it.change.kind == ChangeKind::Join && it.change.node.0 == joiner;
@@ -87,7 +91,6 @@ impl Admission<'_> {
         if let Some(older) = &older {
             transaction = transaction.put(Key::operation(&older.id), older);
         }
-
         record.revision += 1;
         record.operation = Some(operation.id.clone());
         let detail = format!(

@@ -9,9 +9,9 @@ mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::{ClusterRecord, OrderRecord};
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
+use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision, Drill, StepKind};
 use quorate_proto::v1::Problem;
 
@@ -31,6 +31,10 @@ impl Operation for Drill {
             ),
             next: format!("quorate status {cluster}"),
         })
+    }
+
+    fn yields_to_recovery(&self) -> bool {
+        false
     }
 
     fn has_progress_deadline(&self) -> bool {

@@ -1,9 +1,8 @@
 //! The interface between the reconcile loop and an operation.
 
-use crate::engine::execute::completion;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::{ClusterRecord, OrderRecord};
+use crate::engine::execute::{Context, completion};
+use crate::engine::observe::View;
+use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision};
 use quorate_proto::v1::Problem;
 
@@ -14,11 +13,15 @@ pub trait Operation: Sync {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem>;
 
     /// Why `quorate operation cancel` is refused. `None` allows it.
-    fn cancel_refusal(&self, cluster: &str) -> Option<CancelRefusal>;
+    fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
+        None
+    }
 
     /// Whether the operation fails when it makes no progress for too long. One without a deadline must limit its own waits, or have a
     /// command that ends it.
-    fn has_progress_deadline(&self) -> bool;
+    fn has_progress_deadline(&self) -> bool {
+        true
+    }
 
     /// What happens to this state when the operation fails or is cancelled.
     fn on_failure(&self, view: &View) -> OnFailure;
@@ -45,6 +48,11 @@ pub trait Operation: Sync {
     /// The new state after a running order has reported progress.
     fn after_progress(&self, _order: &OrderRecord) -> Option<ActiveOperation> {
         None
+    }
+
+    /// Whether `quorate recover` may replace this operation. An operation that needs a quorum to continue must allow that.
+    fn yields_to_recovery(&self) -> bool {
+        true
     }
 
     /// The word that `quorate status` shows in place of the cluster's health.

@@ -5,10 +5,10 @@ pub mod describe;
 #[cfg(test)]
 mod tests;
 
-use super::operation::{CancelRefusal, Effect, OnFailure, Operation, finish_if_complete};
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::ClusterRecord;
+use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, Stray};
 use quorate_proto::v1::Problem;
 
@@ -16,14 +16,6 @@ use quorate_proto::v1::Problem;
 impl Operation for Stray {
     fn conflict(&self, _record: &ClusterRecord) -> Option<Problem> {
         None
-    }
-
-    fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
-        None
-    }
-
-    fn has_progress_deadline(&self) -> bool {
-        true
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {

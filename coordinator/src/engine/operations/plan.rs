@@ -1,8 +1,7 @@
 //! Converts the stages that the planner predicts into the plan that an operator sees.
 
-use crate::engine::observe::current::Observation;
-use crate::engine::state::desired;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::observe::Observation;
+use crate::engine::state::{ClusterRecord, desired};
 use quorate_planner::model::{MembershipStep, SideStep};
 use quorate_planner::predict;
 use quorate_planner::predict::Stage;
@@ -50,6 +49,15 @@ fn quorum_effect(change: String, voters: usize) -> QuorumEffect {
     }
 }
 
+pub fn step(node: &str, action: &str, detail: String) -> PlanStep {
+    PlanStep {
+        node: node.to_owned(),
+        action: action.to_owned(),
+        detail,
+        membership_change: false,
+    }
+}
+
 pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
     let mut steps: Vec<PlanStep> = stage
         .side
@@ -67,14 +75,7 @@ pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
             node: subject.0.clone(),
             action: step.kind().properties().action.to_owned(),
             detail: format!("{}{through}", step.kind().properties().description),
-            membership_change: match step {
-                MembershipStep::Found { .. }
-                | MembershipStep::Add { .. }
-                | MembershipStep::Promote { .. }
-                | MembershipStep::Recover { .. }
-                | MembershipStep::Remove { .. } => true,
-                MembershipStep::Start { .. } => false,
-            },
+            membership_change: !matches!(step, MembershipStep::Start { .. }),
         });
     }
     PlanStage { steps }
@@ -121,10 +122,5 @@ fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
         }
         _ => step.kind().properties().description.to_owned(),
     };
-    PlanStep {
-        node: subject.0.clone(),
-        action: step.kind().properties().action.to_owned(),
-        detail,
-        membership_change: false,
-    }
+    self::step(&subject.0, step.kind().properties().action, detail)
 }

@@ -10,9 +10,9 @@ mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::{ClusterRecord, OrderRecord};
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
+use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision, NodeName, Recovery, StepKind};
 use quorate_proto::v1::Problem;
 

@@ -1,7 +1,7 @@
 //! The refusals that several operations share.
 
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::spec::Spec;
 use quorate_proto::v1::Problem;
 

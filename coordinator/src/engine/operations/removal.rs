@@ -12,9 +12,9 @@ mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::{ClusterRecord, OrderRecord};
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
+use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision, Leaving, StepKind};
 use quorate_proto::v1::Problem;
 
@@ -36,10 +36,6 @@ impl Operation for Leaving {
             cause: format!("{} serves no more, and can only leave", self.node),
             next: format!("go on with: {again}; if the machine is gone for good: {again} --dead"),
         })
-    }
-
-    fn has_progress_deadline(&self) -> bool {
-        true
     }
 
     fn on_failure(&self, view: &View) -> OnFailure {

@@ -2,13 +2,11 @@
 
 pub mod admit;
 
-use super::operation::{
-    CancelRefusal, Effect, OnFailure, Operation, discard_leftover, finish_if_complete,
-};
+use super::operation::{Effect, OnFailure, Operation, discard_leftover, finish_if_complete};
 use super::refusals::busy;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, Renewal};
 use quorate_proto::v1::Problem;
 
@@ -18,14 +16,6 @@ impl Operation for Renewal {
         let nodes: Vec<&str> = self.nodes.iter().map(|node| node.0.as_str()).collect();
         let problem = busy(record, "certificates are being renewed").because(nodes.join(", "));
         Some(problem.next(format!("quorate status {}, then ask again", record.name)))
-    }
-
-    fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
-        None
-    }
-
-    fn has_progress_deadline(&self) -> bool {
-        true
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {

@@ -11,9 +11,9 @@ mod validate;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, Rotation};
 use quorate_proto::v1::Problem;
 
@@ -39,6 +39,10 @@ impl Operation for Rotation {
             false => format!("let it end: quorate endpoint show --cluster {cluster}"),
         };
         Some(CancelRefusal { cause, next })
+    }
+
+    fn yields_to_recovery(&self) -> bool {
+        self.other.is_none()
     }
 
     fn has_progress_deadline(&self) -> bool {

@@ -9,9 +9,9 @@ pub mod forget;
 mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, Shutdown, Wanted};
 use quorate_proto::v1::Problem;
 
@@ -60,6 +60,11 @@ impl Operation for Shutdown {
         };
         let cause = cause.to_owned();
         Some(CancelRefusal { cause, next })
+    }
+
+    fn yields_to_recovery(&self) -> bool {
+        // A start may never reach a quorum.
+        self.wanted == Wanted::Running
     }
 
     fn has_progress_deadline(&self) -> bool {

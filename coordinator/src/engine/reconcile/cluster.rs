@@ -3,13 +3,12 @@
 use super::panics;
 use super::round::Reconciler;
 use crate::engine::agents::AgentState;
-use crate::engine::execute::context::Context;
-use crate::engine::execute::prerequisites;
 use crate::engine::execute::results::{self, RESULTS_TOGETHER, ReceivedResult};
+use crate::engine::execute::{Context, prerequisites};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::{Fetched, LoopEvent};
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::meters::METERS;
 use quorate_planner::controllers::dead;
 use quorate_planner::model::Time;
@@ -46,9 +45,9 @@ struct Rest {
 struct ClusterLoop {
     reconciler: Reconciler,
     /// The results that have arrived and are not recorded yet.
-    came: Vec<ReceivedResult>,
+    results: Vec<ReceivedResult>,
     /// The prerequisites that have arrived, for orders that are not sent yet.
-    given: Vec<Fetched>,
+    fetched: Vec<Fetched>,
 }
 
 /// Starts the loop of a cluster unless it runs.
@@ -59,8 +58,8 @@ pub fn start(shared: &Arc<Shared>, cluster: &str) {
     }
     let cluster_loop = ClusterLoop {
         reconciler: Reconciler::new(shared, cluster, inbox),
-        came: Vec::new(),
-        given: Vec::new(),
+        results: Vec::new(),
+        fetched: Vec::new(),
     };
     let run = Box::pin(cluster_loop.run(events));
     shared.spawn(outlive(Arc::clone(shared), cluster.to_owned(), run));
@@ -80,16 +79,13 @@ impl ClusterLoop {
     async fn run(mut self, mut events: mpsc::Receiver<LoopEvent>) {
         loop {
             let begun = Instant::now();
-
             if let Err(problem) = Box::pin(self.reconciler.reconcile()).await {
                 tracing::error!(cluster = %self.reconciler.cx.cluster, "round failed: {problem}");
             }
             METERS.round(begun.elapsed());
-            let Context {
-                shared, cluster, ..
-            } = &self.reconciler.cx;
-            shared.status_events.moved(cluster);
-            if shared.retire(cluster) {
+            let cx = &self.reconciler.cx;
+            cx.shared.status_events.moved(&cx.cluster);
+            if cx.shared.retire(&cx.cluster) {
                 return;
             }
             let now = Instant::now();
@@ -177,13 +173,13 @@ impl ClusterLoop {
 
     async fn write_results(&mut self) {
         let cx = &mut self.reconciler.cx;
-        let came = std::mem::take(&mut self.came);
+        let came = std::mem::take(&mut self.results);
         let recorded =
             results::record_all(cx, came, |it, order| operations::of(it).after_step(order));
         if let Err(problem) = Box::pin(recorded).await {
             tracing::error!(cluster = %cx.cluster, "results were not written: {problem}");
         }
-        let given = std::mem::take(&mut self.given);
+        let given = std::mem::take(&mut self.fetched);
         if let Err(problem) = Box::pin(prerequisites::send_orders(cx, given)).await {
             tracing::error!(cluster = %cx.cluster, "joins did not begin: {problem}");
         }
@@ -191,7 +187,7 @@ impl ClusterLoop {
 
     /// Results are collected; whatever looks at what they change comes after them.
     async fn take(&mut self, event: LoopEvent) {
-        if self.came.len() >= RESULTS_TOGETHER || event.looks_at_orders() {
+        if self.results.len() >= RESULTS_TOGETHER || event.looks_at_orders() {
             self.write_results().await;
         }
         let cx = &mut self.reconciler.cx;
@@ -207,13 +203,13 @@ impl ClusterLoop {
                     tracing::error!(cluster = %cx.cluster, "event failed: {problem}");
                 }
             }
-            LoopEvent::Done(node, done, at_ms, share) => self.came.push(ReceivedResult {
+            LoopEvent::Done(node, done, at_ms, share) => self.results.push(ReceivedResult {
                 node,
                 done: *done,
                 at_ms,
                 _share: share,
             }),
-            LoopEvent::Fetched(steps) => self.given.extend(steps),
+            LoopEvent::Fetched(steps) => self.fetched.extend(steps),
         }
     }
 }

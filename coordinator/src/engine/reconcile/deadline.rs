@@ -2,7 +2,7 @@
 //! machine that it waits for, certificate renewal and scheduled snapshots. So an operation that makes no progress has
 //! to fail.
 
-use crate::engine::observe::view::View;
+use crate::engine::observe::View;
 use crate::engine::operations;
 use quorate_planner::model::{Membership, Outcome, SideStep, Time};
 use quorate_planner::operations::shutdown::AWAITED_MS;

@@ -1,11 +1,9 @@
 //! Ends an operation that has failed or was cancelled, with an error that says why and how to continue.
 
-use crate::engine::execute::completion;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
-use crate::engine::operations;
-use crate::engine::operations::operation::OnFailure;
-use crate::engine::state::records::{ClusterRecord, OperationState};
+use crate::engine::execute::{Context, completion};
+use crate::engine::observe::View;
+use crate::engine::operations::{self, OnFailure};
+use crate::engine::state::{ClusterRecord, OperationState};
 use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::round::Round;
 use quorate_proto::v1::Problem;
@@ -50,31 +48,20 @@ pub async fn fail(cx: &mut Context, view: &View, failure: Failure<'_>) -> Result
 /// Which nodes keep it from going on, and why.
 fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
     let named = &nodes[..nodes.len().min(NAMED)];
-    let mut each: Vec<String> = named
-        .iter()
-        .map(|node| {
-            let known = view.facts.node(node);
-            let why = match view.facts.failed(node) {
-                Some(trouble) => trouble.last_error.clone(),
-                None => known.preflight_fatal.join("; "),
-            };
-            format!("{node}: {why}")
-        })
-        .collect();
-    let more = nodes.len() - named.len();
-    if more > 0 {
-        each.push(format!("and {more} more: quorate status"));
-    }
+    let each = nodes.iter().map(|node| {
+        let why = match view.facts.failed(node) {
+            Some(trouble) => trouble.last_error.clone(),
+            None => view.facts.node(node).preflight_fatal.join("; "),
+        };
+        format!("{node}: {why}")
+    });
+    let names: Vec<&str> = named.iter().map(|it| it.0.as_str()).collect();
     Problem::new(
         "operation-failed",
         format!("{} of the nodes failed", nodes.len()),
     )
-    .at(named
-        .iter()
-        .map(|n| n.0.clone())
-        .collect::<Vec<_>>()
-        .join(", "))
-    .because(each.join("\n         "))
+    .at(names.join(", "))
+    .because(causes(each))
     .next(again(&view.record))
 }
 
@@ -90,13 +77,11 @@ fn waited(view: &View, round: &Round) -> Problem {
             reasons.insert(progress.detail.clone());
         }
     }
-    let more = reasons.len().saturating_sub(NAMED);
-    let more = (more > 0).then(|| format!("and {more} more: quorate status"));
-    let reasons: Vec<String> = reasons.into_iter().take(NAMED).chain(more).collect();
+
     nodes.truncate(NAMED);
     Problem::new("operation-waited", "nothing has moved for too long")
         .at(nodes.join(", "))
-        .because(reasons.join("\n         "))
+        .because(causes(reasons.into_iter()))
         .next(format!(
             "{}\na machine that is gone for good: quorate node remove NAME --dead",
             again(&view.record)
@@ -135,8 +120,15 @@ fn again(record: &ClusterRecord) -> String {
 
 /// The error that other requests will get once the running operation has ended.
 fn conflict_after(record: &ClusterRecord) -> Option<Problem> {
-    operations::conflict(&ClusterRecord {
-        operation: None,
-        ..record.clone()
-    })
+    let mut after = record.clone();
+    after.operation = None;
+    operations::current(&after)?.conflict(&after)
+}
+
+/// Joins the first [`NAMED`] causes, and counts the rest.
+fn causes(all: impl ExactSizeIterator<Item = String>) -> String {
+    let more = all.len().saturating_sub(NAMED);
+    let more = (more > 0).then(|| format!("and {more} more: quorate status"));
+    let lines: Vec<String> = all.take(NAMED).chain(more).collect();
+    lines.join("\n         ")
 }

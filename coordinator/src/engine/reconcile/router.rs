@@ -17,23 +17,10 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<Agent
             AgentEvent::Progress(node, progress) => {
                 (node.clone(), LoopEvent::Progress(node, progress))
             }
-            AgentEvent::Done(node, done, at_ms, share) => {
-                let id = done
-                    .result
-                    .as_ref()
-                    .map(|r| r.id.clone())
-                    .unwrap_or_default();
-                match shared.answer(&node, *done) {
-                    None => {
-                        shared.acknowledge(&node, &id);
-                        continue;
-                    }
-                    Some(done) => (
-                        node.clone(),
-                        LoopEvent::Done(node, Box::new(done), at_ms, share),
-                    ),
-                }
-            }
+            AgentEvent::Done(node, done, at_ms, share) => match shared.answer(&node, done) {
+                None => continue,
+                Some(done) => (node.clone(), LoopEvent::Done(node, done, at_ms, share)),
+            },
         };
         let Some(inbox) = shared
             .cluster_of(&node)

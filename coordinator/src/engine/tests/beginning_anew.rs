@@ -93,9 +93,7 @@ async fn machines_that_the_cluster_never_had_are_not_reset() {
 
 #[tokio::test(start_paused = true)]
 async fn machines_that_are_kept_go_on() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    converge(&engine, file(3, false)).await;
+    let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
     let denied = engine.set_power("operator/test", forgetting(false)).await;
     assert_eq!(denied.expect_err("denied").code, "denied-forget");
     // As an older coordinator reads it: not as a stop.

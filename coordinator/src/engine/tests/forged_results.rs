@@ -1,8 +1,9 @@
 //! Agents that say what is not theirs to say, or not even what an agent would say.
 
-use super::{apply, converge, end, start};
+use super::{apply, end, start};
 use crate::engine::agents::AgentEvent;
 use crate::engine::testing::World;
+use crate::engine::tests::{bootstrap, file};
 use crate::fuzz;
 use crate::sessions::Share;
 use crate::store::Store;
@@ -12,9 +13,6 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
-
-const FILE: &str = "name: c\ndistribution: etcd\nnodes:\n  - {name: n1, address: 10.0.0.1, roles: [etcd]}\n  \
-                    - {name: n2, address: 10.0.0.2, roles: [etcd]}\n  - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
 
 fn forgery(id: &str) -> Box<OrderDone> {
     Box::new(OrderDone {
@@ -85,7 +83,7 @@ async fn results_of_other_nodes_orders_count_for_nothing() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     });
-    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
+    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     let record = end(&engine, &operation).await;
     lies.abort();
     assert_eq!(record.state.word(), "done", "{:?}", record.problem);
@@ -170,9 +168,7 @@ fn fuzz_any_report_is_survived() {
         .build()
         .expect("a runtime");
     let (world, engine) = runtime.block_on(async {
-        let world = World::new(&["n1", "n2", "n3"]);
-        let engine = start(&world, &Arc::new(Store::in_memory()));
-        converge(&engine, FILE.to_owned()).await;
+        let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
         (world, engine)
     });
     let strategy = fuzz::damaged(vec![report().encode_to_vec()]);

@@ -1,7 +1,7 @@
 //! The founder's disk is lost: before the cluster was formed it is formed after all, afterwards never again.
 
 use super::*;
-use crate::engine::state::records::SlotRecord;
+use crate::engine::state::SlotRecord;
 use quorate_planner::model::{Change, ChangeKind};
 use quorate_proto::v1::RecoveryRequest;
 
@@ -29,10 +29,7 @@ fn record(engine: &Engine) -> ClusterRecord {
 
 /// Three members, and a coordinator that has ended.
 async fn formed() -> (Arc<World>, Arc<Store>, ClusterRecord) {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    converge(&engine, file(3, false)).await;
+    let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
     engine.stop();
     let record = record(&engine);
     (world, store, record)
@@ -114,10 +111,7 @@ async fn who_is_away_meanwhile_is_reset_only_of_what_is_the_clusters() {
 /// Those who know are away, and the coordinator has just been started.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_of_several_is_never_formed_again() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    converge(&engine, file(3, false)).await;
+    let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
     for node in ["n2", "n3"] {
         world.state().nodes.get_mut(node).expect("node").alive = false;
     }
@@ -182,10 +176,7 @@ async fn a_restored_coordinator_forms_nothing_beside_members_that_are_away() {
 /// The backup names the founder only. The others have joined by a later file, and the founder is a new machine.
 #[tokio::test(start_paused = true)]
 async fn an_old_file_forms_nothing_anew_after_a_restore() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    converge(&engine, file(1, false)).await;
+    let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(1, false)).await;
     let before = record(&engine);
     assert!(before.founded && !before.formed);
     converge(&engine, file(3, false)).await;

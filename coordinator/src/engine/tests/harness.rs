@@ -3,9 +3,8 @@
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::shared::{Decide, Shared};
-use crate::engine::state::artifacts::ArtifactChoice;
 use crate::engine::state::desired::Needs;
-use crate::engine::state::records::OperationRecord;
+use crate::engine::state::{ArtifactChoice, OperationRecord};
 use crate::engine::testing::{Node, World};
 use crate::store::Store;
 use quorate_planner::round;
@@ -46,21 +45,35 @@ pub fn start_with(world: &Arc<World>, store: &Arc<Store>, decide: Decide) -> Arc
     Engine::start_with(shared.with_decide(decide), events).expect("an engine")
 }
 
+/// The lines of a cluster file for these etcd members. The node `nN` has the address 10.0.0.N.
+pub fn etcd_nodes(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let line = |name: &str| {
+        format!(
+            "  - {{name: {name}, address: 10.0.0.{}, roles: [etcd]}}\n",
+            &name[1..]
+        )
+    };
+    names.into_iter().map(|it| line(it.as_ref())).collect()
+}
+
 pub fn file(members: usize, balancer: bool) -> String {
-    let mut text = "name: c\ndistribution: etcd\n".to_owned();
-    if balancer {
-        text.push_str("loadBalancer: {mode: managed}\n");
+    let nodes = etcd_nodes((1..=members).map(|n| format!("n{n}")));
+    if !balancer {
+        return format!("name: c\ndistribution: etcd\nnodes:\n{nodes}");
     }
-    text.push_str("nodes:\n");
-    for n in 1..=members {
-        text.push_str(&format!(
-            "  - {{name: n{n}, address: 10.0.0.{n}, roles: [etcd]}}\n"
-        ));
-    }
-    if balancer {
-        text.push_str("  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n");
-    }
-    text
+    let lb = "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
+    format!("name: c\ndistribution: etcd\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{lb}")
+}
+
+/// Polls until the condition holds.
+pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let wait = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let limit = Duration::from_secs(300);
+    assert!(tokio::time::timeout(limit, wait).await.is_ok(), "{what}");
 }
 
 pub async fn apply(engine: &Engine, text: String) -> Result<(String, bool), Problem> {

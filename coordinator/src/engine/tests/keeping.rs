@@ -1,8 +1,7 @@
 //! What has ended is kept up to a number.
 
 use super::*;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::OperationState;
+use crate::engine::state::{OperationKind, OperationState};
 use crate::store::{FINISHED_OPERATIONS_KEPT, Kind, Prefix};
 
 /// Of long ago: identifiers sort by age.

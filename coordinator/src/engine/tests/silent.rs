@@ -8,9 +8,7 @@ const WHO: &str = "admin/test";
 const SILENT: Duration = Duration::from_secs(7);
 
 async fn without_power(nodes: &[&str]) -> (Arc<World>, Arc<Engine>) {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    converge(&engine, file(3, false)).await;
+    let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
     for node in nodes {
         if let Some(node) = world.state().nodes.get_mut(*node) {
             (node.alive, node.lingers) = (false, true);

@@ -4,9 +4,9 @@ use super::refusal;
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::operations::rotation::admit::repair_state;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, ends, start, voters};
+use crate::engine::tests::{apply, end, ends, start, until, voters};
 use crate::store::Store;
 use quorate_planner::model::{
     ActiveOperation, Address, Drill, Leaving, NodeName, Part, Recovery, Rotation, Shutdown, Stage,
@@ -23,8 +23,6 @@ const WHO: &str = "operator/test";
 const TICK: Duration = Duration::from_millis(20);
 /// Whatever is to begin has begun by then.
 const QUIET: Duration = Duration::from_secs(60);
-/// Longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(300);
 
 fn file(members: usize) -> String {
     let nodes =
@@ -50,15 +48,6 @@ async fn cancel(engine: &Engine, operation: &str) -> Result<OperationInfo, Probl
     };
     let answer = engine.cancel_operation(WHO, request).await?;
     Ok(answer.operation.unwrap_or_default())
-}
-
-async fn until(what: &str, is: impl Fn() -> bool) {
-    let wait = async {
-        while !is() {
-            tokio::time::sleep(TICK).await;
-        }
-    };
-    assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "{what}");
 }
 
 fn ordered(world: &World, node: &str, kind: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::engine::agents::AgentState;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::controllers::dead::{Dead, State};
 use quorate_planner::model::{Facts, NodeName, Time};
 use quorate_proto::v1::Problem;

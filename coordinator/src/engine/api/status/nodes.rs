@@ -2,8 +2,8 @@
 
 use super::dead_nodes;
 use crate::engine::agents::AgentState;
+use crate::engine::state::ClusterRecord;
 use crate::engine::state::node_index::roles;
-use crate::engine::state::records::ClusterRecord;
 use quorate_planner::model::{Facts, NodeName, Phase, Time};
 use quorate_planner::round;
 use quorate_proto::v1::{ClusterNodeStatus, KubeNode};

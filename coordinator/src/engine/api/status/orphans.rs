@@ -1,6 +1,6 @@
 //! Describes the etcd members and Node objects that belong to no node of the cluster file.
 
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::controllers::orphaned_nodes;
 use quorate_planner::membership::orphans;
 use quorate_planner::membership::orphans::Fate;

@@ -1,23 +1,18 @@
 //! The health that is shown for a silent member and for components that are down.
 
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, start, status};
+use crate::engine::tests::{apply, end, file, start, status};
 use crate::store::Store;
 use quorate_proto::v1::{CheckRequest, Finding, Problem, Severity};
 use std::sync::Arc;
 use std::time::Duration;
-
-const FILE: &str = "name: c\ndistribution: etcd\nnodes:\n\
-    \x20 - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
-    \x20 - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
-    \x20 - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
 
 /// Its power has gone, and its session stands for another half minute.
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_does_not_look_healthy_for_long() {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, FILE.to_owned()).await.expect("applied");
+    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     end(&engine, &operation).await;
     if let Some(node) = world.state().nodes.get_mut("n3") {
         assert_eq!(node.beats_ms, 2_000, "silence would mean nothing");
@@ -43,7 +38,7 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
     let world = World::new(&["n1", "n2", "n3"]);
     world.state().kubernetes = true;
     let engine = start(&world, &Arc::new(Store::in_memory()));
-    let file = FILE
+    let file = file(3, false)
         .replace(
             "distribution: etcd",
             "distribution: kubeadm\nversion: v1.33.13",

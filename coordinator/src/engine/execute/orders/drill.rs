@@ -1,7 +1,7 @@
 //! Builds the orders of a drill, for the node that measures and for the node that is taken down.
 
 use super::ports::KUBELET_PORT;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Drill, Part};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{DrillPart, Endpoint, Measure, ReplacePod, TakeDown};

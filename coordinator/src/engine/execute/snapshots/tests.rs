@@ -1,7 +1,6 @@
 use super::*;
 use crate::engine::testing::World;
-use crate::engine::tests::{converge, start};
-use crate::store::Store;
+use crate::engine::tests::bootstrap;
 
 #[test]
 fn one_copy_is_too_few() {
@@ -125,9 +124,7 @@ async fn what_one_member_cannot_another_takes() {
         - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
         - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
         - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    converge(&engine, FILE.to_owned()).await;
+    let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), FILE.to_owned()).await;
     let refuses = |node: &str, kind| {
         world.state().nodes.get_mut(node).expect("node").refuses = kind;
     };

@@ -1,12 +1,10 @@
 //! Stores a cluster file as the desired state, unless the cluster has changed since the plan was made.
 
 use super::resolve::{self, Proposal};
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{combine, ensure_none};
-use crate::engine::state::errors::stored;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, OperationKind, stored};
 use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Prefix, Transaction};
 use quorate_planner::model::{Balancing, Outcome};

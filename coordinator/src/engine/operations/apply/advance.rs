@@ -1,12 +1,8 @@
 //! Ends an apply.
 
-use crate::engine::execute::completion;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::components;
-use crate::engine::observe::view::View;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::pending_settings;
-use crate::engine::state::records::{ClusterRecord, OperationState};
+use crate::engine::execute::{Context, completion};
+use crate::engine::observe::{View, components};
+use crate::engine::state::{ClusterRecord, OperationKind, OperationState, pending_settings};
 use quorate_proto::v1::Problem;
 
 /// Ends the running operation because the cluster matches its desired state.

@@ -1,6 +1,6 @@
 //! Warns about machines for whose architecture the artifacts lack something that they have for others.
 
-use crate::engine::state::artifacts::ArtifactChoice;
+use crate::engine::state::ArtifactChoice;
 use crate::engine::state::desired::{self, Needs};
 use crate::spec::{Spec, SpecNode};
 use quorate_proto::v1::ArtifactRef;

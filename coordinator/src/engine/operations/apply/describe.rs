@@ -2,8 +2,7 @@
 
 use super::architectures;
 use super::resolve::consider;
-use crate::engine::observe::components;
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::{Observation, components};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::pending_settings;

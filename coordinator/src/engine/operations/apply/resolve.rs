@@ -1,11 +1,10 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::taken_nodes;
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
-use crate::engine::state::{desired, images, pending_settings};
+use crate::engine::state::{ClusterRecord, desired, images, pending_settings};
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, compare};
 use quorate_planner::model::{Facts, NodeName};
@@ -55,7 +54,7 @@ pub fn consider(
     let tolerated = mistakes.iter();
     warnings.extend(tolerated.map(|it| format!("{} ({}); {}", it.what, it.r#where, it.next)));
     if let Some(old) = &existing
-        && let Some(busy) = (admission.conflict)(old)
+        && let Some(busy) = admission.conflict(old)
     {
         let lasting = afterwards(old, &spec);
         return Ok(Err([vec![busy], lasting].concat()));

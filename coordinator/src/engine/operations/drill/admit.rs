@@ -1,11 +1,10 @@
 //! Validates a request for a drill, and starts the drill.
 
 use crate::engine::execute::{orders, query};
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::{QUORUM, ensure_none};
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{
     ActiveOperation, Balancing, Distribution, Drill, Facts, Intent, NodeIntent, NodeName, Part,

@@ -1,10 +1,9 @@
 //! Ends a drill, and decides whether it has passed.
 
-use crate::engine::execute::completion;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
+use crate::engine::execute::{Context, completion};
+use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
-use crate::engine::state::records::OperationState;
+use crate::engine::state::OperationState;
 use quorate_planner::model::{Decision, Drill, StepKind};
 use quorate_proto::v1::Problem;
 

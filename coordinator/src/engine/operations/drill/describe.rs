@@ -3,9 +3,10 @@
 use super::admit::{Proposal, consider_with_pods};
 use crate::engine::execute::orders::drill;
 use crate::engine::operations::admission::Admission;
+use crate::engine::operations::plan;
 use crate::spec::address::host_port;
 use quorate_planner::model::{Distribution, NodeIntent, Part};
-use quorate_proto::v1::{DrillRequest, PlanDrillResponse, PlanStage, PlanStep, Problem};
+use quorate_proto::v1::{DrillRequest, PlanDrillResponse, PlanStage, Problem};
 
 pub async fn plan(
     admission: &Admission<'_>,
@@ -50,12 +51,7 @@ fn response(proposal: Proposal) -> PlanDrillResponse {
 fn stages(proposal: &Proposal) -> Vec<PlanStage> {
     let drill = &proposal.drill;
     let step = |node: &str, action: &str, detail: String| PlanStage {
-        steps: vec![PlanStep {
-            node: node.to_owned(),
-            action: action.to_owned(),
-            detail,
-            membership_change: false,
-        }],
+        steps: vec![plan::step(node, action, detail)],
     };
     let observer = &drill.observer.0;
     if drill.part == Part::Pod {

@@ -2,10 +2,9 @@
 
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
-use crate::engine::state::records::OperationRecord;
+use crate::engine::state::OperationRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::file;
-use crate::engine::tests::{Cluster, apply, bootstrap, done, end, start};
+use crate::engine::tests::{Cluster, apply, bootstrap, done, end, file, start};
 use quorate_proto::v1::*;
 use std::time::Duration;
 

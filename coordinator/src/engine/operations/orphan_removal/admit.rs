@@ -1,11 +1,9 @@
 //! Validates a request to remove an orphaned etcd member, and starts the removal.
 
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::{QUORUM, ensure_none};
-use crate::engine::state::desired;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Transaction};
 use quorate_planner::model::{ActiveOperation, Intent, Member, MemberList, Stray};
 use quorate_planner::safety;

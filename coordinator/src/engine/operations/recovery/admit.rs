@@ -1,15 +1,12 @@
 //! Validates a request for a recovery, and starts or resumes the recovery.
 
 use super::precheck::{self, Survey, Wanted};
-use crate::engine::observe::current::facts_from;
-use crate::engine::observe::pace;
+use crate::engine::observe::{facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals;
-use crate::engine::state::desired;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::{ClusterRecord, SlotRecord};
+use crate::engine::state::{ClusterRecord, OperationKind, SlotRecord, desired};
 use crate::store::{Entry, Key, Revision, Transaction};
-use quorate_planner::model;
+
 use quorate_planner::model::{
     ActiveOperation, Change, ChangeKind, Facts, MemberList, NodeName, Recovery,
 };
@@ -24,12 +21,8 @@ pub struct Proposal {
     pub slot: Option<Revision>,
     /// None if it is refused.
     pub recovery: Option<Recovery>,
-    pub applied: Option<u64>,
-    pub snapshot: Option<SnapshotInfo>,
-    /// Of the key space, as members told it last.
-    pub last_revision: u64,
-    pub warnings: Vec<String>,
-    pub refusals: Vec<Problem>,
+    /// The warnings, the refusals, and what is known about the data.
+    pub plan: PlanRecoveryResponse,
 }
 
 pub async fn begin(
@@ -39,7 +32,7 @@ pub async fn begin(
     let proposal = consider(admission, request)?;
     let record = proposal.entry.value;
     let Some(recovery) = proposal.recovery else {
-        return Err(refusals::combine(proposal.refusals));
+        return Err(refusals::combine(proposal.plan.refusals));
     };
     if let Some(operation) = &record.operation
         && record.active.recovery() == Some(&recovery)
@@ -103,15 +96,16 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
     let facts = facts_from(shared, record, &intent, &agents, now)?;
     let without: BTreeSet<NodeName> = request.without.iter().cloned().map(NodeName).collect();
     if let Some(recovery) = resumed(record, request, &facts, &without) {
-        return Ok(Proposal {
-            slot,
-            recovery: Some(recovery),
-            applied: None,
-            snapshot: None,
-            last_revision: 0,
+        let plan = PlanRecoveryResponse {
             warnings: vec!["a recovery that has begun is gone on with".to_owned()],
-            refusals: Vec::new(),
+            ..Default::default()
+        };
+        let recovery = Some(recovery);
+        return Ok(Proposal {
             entry,
+            slot,
+            recovery,
+            plan,
         });
     }
     let mut refusals: Vec<Problem> = in_the_way(admission, record, &facts).into_iter().collect();
@@ -136,29 +130,27 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
         made: false,
     });
     let applied = source.and_then(|it| it.applied);
-    let last_revision = survey.last_revision();
-    let warnings = match (&recovery, &snapshot) {
-        (Some(recovery), Some(snapshot)) => {
-            let mut warnings = back_to(&survey, snapshot);
-            warnings.extend(given_up(&survey, recovery));
-            warnings
-        }
-        (Some(recovery), None) => {
-            let mut warnings = vec![unapplied(recovery, applied)];
-            warnings.extend(given_up(&survey, recovery));
-            warnings
-        }
-        (None, _) => Vec::new(),
-    };
-    Ok(Proposal {
-        slot,
-        recovery,
-        applied,
+    let mut warnings = Vec::new();
+    if let Some(recovery) = &recovery {
+        warnings = match &snapshot {
+            Some(snapshot) => back_to(&survey, snapshot),
+            None => vec![unapplied(recovery, applied)],
+        };
+        warnings.extend(given_up(&survey, recovery));
+    }
+    let plan = PlanRecoveryResponse {
+        applied_index: applied.unwrap_or_default(),
+        last_revision: survey.last_revision(),
         snapshot,
-        last_revision,
         warnings,
         refusals,
+        ..Default::default()
+    };
+    Ok(Proposal {
         entry,
+        slot,
+        recovery,
+        plan,
     })
 }
 
@@ -202,17 +194,8 @@ fn in_the_way(admission: &Admission<'_>, record: &ClusterRecord, facts: &Facts) 
     if founding || record.founder.is_none() {
         return Some(refusals::unformed(name));
     }
-    let superseded = match record.active.current()? {
-        ActiveOperation::Recovery(_)
-        | ActiveOperation::Removal(_)
-        | ActiveOperation::OrphanRemoval(_)
-        | ActiveOperation::Renewal(_) => true,
-        ActiveOperation::Rotation(rotation) => rotation.other.is_none(),
-        // A start may never reach a quorum.
-        ActiveOperation::Shutdown(shutdown) => shutdown.wanted == model::Wanted::Running,
-        ActiveOperation::Drill(_) => false,
-    };
-    (admission.conflict)(record).filter(|_| !superseded)
+    let active = (admission.current)(record).filter(|it| !it.yields_to_recovery())?;
+    active.conflict(record)
 }
 
 fn unapplied(recovery: &Recovery, applied: Option<u64>) -> String {

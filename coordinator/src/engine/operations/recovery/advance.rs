@@ -1,10 +1,10 @@
 //! Ends the first half of a recovery: deletes the lost nodes from the desired state, and lets the survivors join the
 //! new single-member cluster as new nodes.
 
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
+use crate::engine::execute::Context;
+use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::store::Key;
 use quorate_planner::model::{ActiveOperation, NodeName, Recovery};
 use quorate_proto::v1::Problem;

@@ -13,13 +13,8 @@ pub fn plan(
     let mut answer = PlanRecoveryResponse {
         cluster: record.name.clone(),
         revision: record.revision,
-        applied_index: proposal.applied.unwrap_or_default(),
-        warnings: proposal.warnings,
-        refusals: proposal.refusals,
-        snapshot: proposal.snapshot,
-        last_revision: proposal.last_revision,
         kubernetes: record.spec.is_kubeadm(),
-        ..PlanRecoveryResponse::default()
+        ..proposal.plan
     };
     if let Some(recovery) = proposal.recovery {
         answer.source = recovery.node.0.clone();

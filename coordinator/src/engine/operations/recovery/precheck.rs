@@ -1,7 +1,7 @@
 //! Finds out what data each member holds, chooses the source of a recovery, and lists the reasons to refuse it.
 
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{ChangeKind, Facts, MemberList, NodeName, Observed};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{EtcdView, Problem, SnapshotInfo};

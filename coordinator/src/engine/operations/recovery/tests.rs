@@ -6,7 +6,7 @@ use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
 use crate::engine::tests::{
-    Cluster, apply, bootstrap, converge, done, edit_node, end, start, voters,
+    Cluster, apply, bootstrap, converge, done, edit_node, end, etcd_nodes, start, voters,
 };
 use quorate_proto::v1::*;
 use std::time::Duration;
@@ -17,14 +17,7 @@ const THREE: [&str; 3] = ["n1", "n2", "n3"];
 const NOTICED: Duration = Duration::from_secs(60);
 
 fn file(members: &[&str]) -> String {
-    let mut text = "name: c\ndistribution: etcd\nnodes:\n".to_owned();
-    for name in members {
-        let number = &name[1..];
-        text.push_str(&format!(
-            "  - {{name: {name}, address: 10.0.0.{number}, roles: [etcd]}}\n"
-        ));
-    }
-    text
+    "name: c\ndistribution: etcd\nnodes:\n".to_owned() + &etcd_nodes(members)
 }
 
 async fn formed(members: &[&str]) -> Cluster {

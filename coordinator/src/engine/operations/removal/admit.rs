@@ -2,14 +2,11 @@
 
 use super::precheck::{self, Case};
 use super::successor::{self, place_successor};
-use crate::engine::observe::current::{Observation, facts_from};
-use crate::engine::observe::pace;
+use crate::engine::observe::{Observation, facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::ensure_none;
 use crate::engine::shared::Shared;
-use crate::engine::state::desired;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Transaction};
 use quorate_planner::health::{Presence, presence};
 use quorate_planner::model::{ActiveOperation, Facts, Intent, Leaving, NodeName};

@@ -1,11 +1,10 @@
 //! Ends a removal: revokes the node's certificate and deletes the node from the desired state. Also abandons a removal
 //! while the node still serves.
 
-use crate::engine::execute::completion;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
+use crate::engine::execute::{Context, completion};
+use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::restart;
 use quorate_planner::model::{ActiveOperation, Decision, Leaving};

@@ -5,7 +5,7 @@ use super::successor;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::spec::file::Mode;
 use quorate_planner::model::{Leaving, NodeName};
 use quorate_planner::safety::quorum;

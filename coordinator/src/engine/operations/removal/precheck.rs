@@ -2,7 +2,7 @@
 
 use super::command;
 use crate::engine::operations::refusals::QUORUM;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::spec::SpecNode;
 use crate::spec::file::Mode;
 use quorate_planner::health::{Presence, presence};

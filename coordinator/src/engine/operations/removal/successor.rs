@@ -1,13 +1,12 @@
 //! Adds the node that replaces a removed one. If a replacement ended after the old node was gone but before the new one
 //! had joined, the same command continues from there.
 
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::operations::refusals::taken_nodes;
 use crate::engine::shared::Shared;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::spec::{SpecNode, resolve};
 use crate::store::{Entry, Kind, Prefix, Transaction};
 use quorate_proto::v1::{ApplyResponse, NodeConfig, PlanRemovalResponse, Problem, RemovalRequest};

@@ -1,9 +1,11 @@
 //! Removals and replacements over a small world, in virtual time.
 
 use crate::engine::api::Engine;
-use crate::engine::state::records::SlotRecord;
+use crate::engine::state::SlotRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, end, start, voters};
+use crate::engine::tests::{
+    Cluster, apply, bootstrap, converge, done, end, etcd_nodes, start, until, voters,
+};
 use crate::store::{Key, Store, Transaction};
 use quorate_planner::model::{Change, ChangeKind, NodeName, Time};
 use quorate_proto::limits::REPORT_AT_WORK_MS;
@@ -20,23 +22,15 @@ mod shut_out;
 
 const WHO: &str = "admin/test";
 const TICK: Duration = Duration::from_millis(20);
-/// Longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(300);
-
-fn file(members: &[&str]) -> String {
-    let mut text =
-        "name: c\ndistribution: etcd\nendpoint: 10.0.0.99:2379\nloadBalancer: {mode: managed}\nnodes:\n"
-            .to_owned();
-    for name in members {
-        let number = &name[1..];
-        text.push_str(&format!(
-            "  - {{name: {name}, address: 10.0.0.{number}, roles: [etcd]}}\n"
-        ));
-    }
-    text + "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n"
-}
 
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
+
+fn file(members: &[&str]) -> String {
+    let head = "name: c\ndistribution: etcd\nendpoint: 10.0.0.99:2379\nloadBalancer: {mode: managed}\nnodes:\n";
+    head.to_owned()
+        + &etcd_nodes(members)
+        + "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n"
+}
 
 async fn formed(members: &[&str]) -> Cluster {
     let names: Vec<&str> = members.iter().copied().chain(["lb"]).collect();
@@ -75,15 +69,6 @@ async fn refused(engine: &Engine, request: RemovalRequest) -> Problem {
 async fn power_off(world: &World, node: &str) {
     world.state().nodes.get_mut(node).expect("node").alive = false;
     tokio::time::sleep(Duration::from_secs(60)).await;
-}
-
-async fn until(what: &str, mut is: impl FnMut() -> bool) {
-    let wait = async {
-        while !is() {
-            tokio::time::sleep(TICK).await;
-        }
-    };
-    assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "{what}");
 }
 
 /// Names of the stored wish.

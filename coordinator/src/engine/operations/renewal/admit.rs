@@ -1,7 +1,7 @@
 //! Validates a request to renew certificates, and starts the renewal.
 
 use crate::engine::operations::admission::Admission;
-use crate::engine::state::kind::OperationKind;
+use crate::engine::state::OperationKind;
 use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Renewal};
 use quorate_proto::v1::{ApplyResponse, Problem, RenewClusterCertificatesRequest};

@@ -1,9 +1,7 @@
 //! Stores each stage of a rotation before its steps start, and ends the rotation.
 
-use crate::engine::execute::completion;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::join_tokens;
-use crate::engine::observe::view::View;
+use crate::engine::execute::{Context, completion};
+use crate::engine::observe::{View, join_tokens};
 use crate::engine::operations::operation::{Effect, discard_leftover};
 use crate::engine::state::{desired, load_balancer};
 use quorate_planner::health::reachable;

@@ -2,12 +2,11 @@
 
 use super::admit::{is_there_already, wanted_rotation};
 use super::{precheck, validate};
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::observe::join_tokens::{self, NEW_LINE};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan::wire_stage;
-use crate::engine::state::records::ClusterRecord;
-use crate::engine::state::{desired, load_balancer};
+use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use quorate_planner::health::reachable;
 use quorate_planner::model::{ActiveOperation, Facts, Intent};
 use quorate_planner::predict;

@@ -1,11 +1,9 @@
 //! Checks that the cluster is healthy and the new address leads to it, before anything changes.
 
 use crate::engine::execute::query;
-use crate::engine::observe::current::Observation;
-use crate::engine::observe::endpoint;
+use crate::engine::observe::{Observation, endpoint};
 use crate::engine::shared::Shared;
-use crate::engine::state::records::ClusterRecord;
-use crate::engine::state::{desired, load_balancer};
+use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use quorate_planner::health::reachable;
 use quorate_planner::model::{Facts, Intent, MemberList, NodeName, Rotation, StepKind};
 use quorate_planner::safety;

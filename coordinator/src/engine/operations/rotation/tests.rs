@@ -3,7 +3,7 @@
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{Cluster, apply, bootstrap, done, end, start};
+use crate::engine::tests::{Cluster, apply, bootstrap, done, end, etcd_nodes, start};
 use crate::store::Store;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -24,15 +24,11 @@ const WHO: &str = "admin/test";
 const TICK: Duration = Duration::from_millis(20);
 
 fn file() -> String {
-    let mut text = format!(
-        "name: c\ndistribution: etcd\nendpoint: {OLD}:2379\nloadBalancer: {{mode: managed}}\nnodes:\n"
-    );
-    for n in 1..=3 {
-        text.push_str(&format!(
-            "  - {{name: n{n}, address: 10.0.0.{n}, roles: [etcd]}}\n"
-        ));
-    }
-    text + &format!("  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n")
+    let nodes = etcd_nodes(["n1", "n2", "n3"]);
+    let lb = format!("  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n");
+    format!(
+        "name: c\ndistribution: etcd\nendpoint: {OLD}:2379\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{lb}"
+    )
 }
 
 async fn formed() -> Cluster {

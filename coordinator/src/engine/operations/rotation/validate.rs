@@ -1,7 +1,6 @@
 //! Validates the address and the names in a request.
 
-use crate::engine::state::desired;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, desired};
 use crate::spec::address::host_port;
 use crate::spec::file::Mode;
 use quorate_pki::Name;

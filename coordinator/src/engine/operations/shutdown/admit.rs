@@ -1,11 +1,10 @@
 //! Validates a request to stop or start a cluster, and starts the operation. A stop first waits for a snapshot.
 
 use crate::engine::execute::{snapshots, storage};
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{self, ensure_none};
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{ActiveOperation, Facts, Intent, Shutdown, Wanted};
 use quorate_proto::v1::*;

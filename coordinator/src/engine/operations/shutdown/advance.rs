@@ -1,10 +1,9 @@
 //! Keeps the shutdown state after a stop, clears it after a start, and deletes a forgotten cluster.
 
-use crate::engine::execute::completion;
-use crate::engine::execute::context::Context;
-use crate::engine::observe::view::View;
+use crate::engine::execute::{Context, completion};
+use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
-use crate::engine::state::records::{ClusterRecord, OperationState};
+use crate::engine::state::{ClusterRecord, OperationState};
 use crate::store::{Key, Kind, Prefix};
 use quorate_planner::model::{Decision, Shutdown, Wanted};
 use quorate_proto::v1::Problem;

@@ -3,10 +3,11 @@
 use super::admit::{Proposal, consider};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::admission::Admission;
+use crate::engine::operations::plan;
 use crate::engine::shared::Shared;
 use quorate_planner::model::{MemberList, NodeIntent, Observed, StepKind, Wanted};
 use quorate_planner::operations::shutdown;
-use quorate_proto::v1::{PlanPowerResponse, PlanStage, PlanStep, PowerRequest, Problem};
+use quorate_proto::v1::{PlanPowerResponse, PlanStage, PowerRequest, Problem};
 
 pub fn plan(
     admission: &Admission<'_>,
@@ -44,12 +45,12 @@ fn stage(group: &[&NodeIntent], proposal: &Proposal) -> PlanStage {
     let steps = group.iter().filter(|node| !stopped(node)).map(|node| {
         let away = !proposal.facts.node(&node.name).connected;
         let suffix = if away { ", when it can be reached" } else { "" };
-        PlanStep {
-            node: node.name.0.clone(),
-            action: kind.properties().action.to_owned(),
-            detail: format!("{}{suffix}", kind.properties().description),
-            membership_change: false,
-        }
+        let step = kind.properties();
+        plan::step(
+            &node.name.0,
+            step.action,
+            format!("{}{suffix}", step.description),
+        )
     });
     PlanStage {
         steps: steps.collect(),

@@ -1,12 +1,12 @@
 //! Plans and admits `quorate cluster forget`, which frees a cluster's name and machines. It is allowed at any time,
 //! because it is the way out of a cluster that can be neither bootstrapped nor repaired.
 
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
+use crate::engine::operations::plan;
 use crate::engine::operations::refusals::ensure_none;
 use crate::engine::shared::Shared;
-use crate::engine::state::kind::OperationKind;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, StepKind, Wanted};
 use quorate_proto::v1::*;
@@ -26,12 +26,11 @@ pub fn plan(
 ) -> Result<PlanPowerResponse, Problem> {
     let proposal = consider(admission.shared, request)?;
     let record = &proposal.entry.value;
-    let steps = proposal.reset.iter().map(|node| PlanStep {
-        node: node.clone(),
-        action: StepKind::Reset.properties().action.to_owned(),
-        detail: StepKind::Reset.properties().description.to_owned(),
-        membership_change: false,
-    });
+    let reset = StepKind::Reset.properties();
+    let steps = proposal
+        .reset
+        .iter()
+        .map(|node| plan::step(node, reset.action, reset.description.to_owned()));
     let stage = PlanStage {
         steps: steps.collect(),
     };

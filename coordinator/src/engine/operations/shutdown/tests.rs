@@ -3,8 +3,7 @@
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::file;
-use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, start};
+use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, file, start};
 use crate::store::Store;
 use quorate_planner::operations::shutdown::AWAITED_MS;
 use quorate_proto::v1::*;

@@ -1,8 +1,7 @@
 //! What only one control plane knows of a Kubernetes cluster, when nodes leave.
 
 use super::*;
-use crate::engine::tests::apply_with_attachments;
-use crate::engine::tests::done;
+use crate::engine::tests::{apply_with_attachments, done};
 
 const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "lb"];
 const WORKER: &str = "  - {name: n4, address: 10.0.0.4, roles: [worker], labels: {tier: app}}\n";

@@ -1,7 +1,7 @@
 //! Settings that do not reach joined nodes, from the change of the file until the nodes are replaced.
 
 use super::*;
-use crate::engine::state::records::ClusterRecord;
+use crate::engine::state::ClusterRecord;
 use crate::engine::tests::done;
 
 const API_FLAG: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \

@@ -1,8 +1,7 @@
 //! Renewals and repairs that fail, or wait for a machine that is gone: neither stands in the way of what is asked for next.
 
 use super::*;
-use crate::engine::tests::ends;
-use crate::engine::tests::voters;
+use crate::engine::tests::{ends, voters};
 
 async fn renew(engine: &Engine) -> Result<String, Problem> {
     let request = RenewClusterCertificatesRequest {

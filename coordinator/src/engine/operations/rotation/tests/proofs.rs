@@ -1,7 +1,7 @@
 //! What a node is told to find behind an address.
 
 use super::*;
-use crate::engine::observe::current::Observation;
+use crate::engine::observe::Observation;
 use crate::engine::observe::endpoint::behind_target;
 use quorate_planner::model::{ActiveOperation, Address};
 
