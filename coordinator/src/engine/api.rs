@@ -135,7 +135,7 @@ impl Engine {
         }
         let operation = operation.ok_or_else(|| unknown_operation(&request.id))?;
         let (sender, receiver) = mpsc::channel(EVENTS);
-        tokio::spawn(watch.tell(operation.info(), sender));
+        tokio::spawn(watch.stream_to(operation.info(), sender));
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 

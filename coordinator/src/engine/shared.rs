@@ -60,7 +60,7 @@ pub struct Shared {
     /// Operations under way.
     pub operation_events: OperationEvents,
     pub status_events: StatusEvents,
-    asks: Mutex<BTreeMap<String, Ask>>,
+    asks: Mutex<BTreeMap<String, PendingQuery>>,
     homes: Mutex<NodeIndex>,
     pub cache: ClusterCache,
     pub timers: PerCluster<Timers>,
@@ -71,18 +71,18 @@ pub struct Shared {
 }
 
 /// Who was asked, and where the answer goes.
-struct Ask {
+struct PendingQuery {
     node: String,
     answer: oneshot::Sender<OrderDone>,
 }
 
 /// Forgets the question when it ends, also with a caller that has gone.
-struct Asked<'a> {
-    asks: &'a Mutex<BTreeMap<String, Ask>>,
+struct QueryGuard<'a> {
+    asks: &'a Mutex<BTreeMap<String, PendingQuery>>,
     id: String,
 }
 
-impl Drop for Asked<'_> {
+impl Drop for QueryGuard<'_> {
     fn drop(&mut self) {
         lock(self.asks).remove(&self.id);
     }
@@ -209,7 +209,7 @@ impl Shared {
     }
 
     /// The operation under way, unless it was cancelled: whoever asks for the same again gets a new one.
-    pub fn goes_on(&self, record: &ClusterRecord) -> Result<Option<String>, Problem> {
+    pub fn running_operation(&self, record: &ClusterRecord) -> Result<Option<String>, Problem> {
         let Some(id) = &record.operation else {
             return Ok(None);
         };
@@ -340,12 +340,12 @@ impl Shared {
             .as_ref()
             .map_or("order", |action| action.kind());
         let (answer, result) = oneshot::channel();
-        let ask = Ask {
+        let ask = PendingQuery {
             node: node.to_owned(),
             answer,
         };
         lock(&self.asks).insert(id.clone(), ask);
-        let _asked = Asked {
+        let _asked = QueryGuard {
             asks: &self.asks,
             id,
         };

@@ -56,7 +56,7 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             let order = orders::standalone(shared, record, name, CHECK_SECONDS, check);
             let (place, lines) = (
                 parts.len(),
-                ask_node(Arc::clone(shared), name.clone(), order),
+                check_node(Arc::clone(shared), name.clone(), order),
             );
             let reported = of_nodes
                 .iter()
@@ -102,7 +102,7 @@ pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
         .collect()
 }
 
-async fn ask_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
+async fn check_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
     let answer = shared.ask(&node, order).await;
     let line = |finding| CheckLine {
         category: "node".into(),
@@ -180,7 +180,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         };
         lines.push(line(finding("LoadBalancer", severity, problem)));
     }
-    lines.extend(ended_lines(shared, record)?.into_iter().map(line));
+    lines.extend(expiry_findings(shared, record)?.into_iter().map(line));
     let agents = shared.agents_of(record);
     for problem in dead_nodes::findings(record, &agents) {
         lines.push(line(finding("DeadNodes", Severity::Warning, Some(problem))));
@@ -207,7 +207,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
 }
 
 /// Members to which nobody can connect. That etcd is unknown, and much else, may come from it.
-fn ended_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
+fn expiry_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
     let Observation { intent, facts, .. } = Observation::of(shared, record)?;
     let found = renewal::ended(&facts, &intent).into_iter().map(|node| {
         let what = format!("the certificates of {node} have ended: nobody can connect to it");

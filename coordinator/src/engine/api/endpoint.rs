@@ -19,7 +19,7 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
     let intent = desired::intent(&record);
     let now = shared.now();
     let mut agents = shared.agents_of(&record);
-    pace::lose_silent(&mut agents, &intent, now);
+    pace::disconnect_silent(&mut agents, &intent, now);
     let facts = facts_from(shared, &record, &intent, &agents, now)?;
     let turn = rotation::next(&facts, &intent, now);
     let rotation = record.active.rotation().map(|rotation| {
@@ -84,12 +84,12 @@ fn members(intent: &Intent, facts: &Facts) -> Vec<MemberNames> {
     intent.members().map(one).collect()
 }
 
-struct Judge {
+struct Classifier {
     wanted: String,
     other: Option<String>,
 }
 
-impl Judge {
+impl Classifier {
     fn state(&self, kind: CarrierKind, value: &str) -> &'static str {
         match kind {
             CarrierKind::Local => "local",
@@ -136,11 +136,11 @@ fn carriers(
         let present = &intent.endpoint.address;
         Some(if present == other { &it.target } else { other }.to_string())
     });
-    let judge = Judge {
+    let classifier = Classifier {
         wanted: intent.endpoint.address.to_string(),
         other,
     };
-    let mut carriers = objects(&judge, facts, agents);
+    let mut carriers = objects(&classifier, facts, agents);
     for node in intent
         .nodes
         .iter()
@@ -161,7 +161,7 @@ fn carriers(
             Some(view) => carriers.extend(
                 view.carriers
                     .iter()
-                    .map(|it| judge.carrier(&node.name.0, &it.place, &it.value, it.kind())),
+                    .map(|it| classifier.carrier(&node.name.0, &it.place, &it.value, it.kind())),
             ),
         }
     }
@@ -183,7 +183,7 @@ fn carriers(
 
 /// The cluster's own objects. Nothing for a cluster without an API server.
 fn objects(
-    judge: &Judge,
+    classifier: &Classifier,
     facts: &Facts,
     agents: &BTreeMap<String, AgentState>,
 ) -> Vec<EndpointCarrier> {
@@ -191,7 +191,7 @@ fn objects(
         return Vec::new();
     };
     let follows = CarrierKind::Follows;
-    let mut carriers = vec![judge.carrier(
+    let mut carriers = vec![classifier.carrier(
         "",
         "ConfigMap kube-system/kubeadm-config",
         &objects.kubeadm,
@@ -199,7 +199,7 @@ fn objects(
     )];
     let has_info = references::has_info(objects);
     if has_info {
-        carriers.push(judge.carrier(
+        carriers.push(classifier.carrier(
             "",
             "ConfigMap kube-public/cluster-info",
             &objects.info,
@@ -215,7 +215,7 @@ fn objects(
         });
     }
     if !objects.proxy.is_empty() {
-        carriers.push(judge.carrier(
+        carriers.push(classifier.carrier(
             "",
             "ConfigMap kube-system/kube-proxy",
             &objects.proxy,
@@ -229,7 +229,7 @@ fn objects(
         } else {
             value
         };
-        carriers.push(judge.carrier(node, "kube-proxy's pod", value, follows));
+        carriers.push(classifier.carrier(node, "kube-proxy's pod", value, follows));
     }
     let outside = agents
         .values()
@@ -238,7 +238,12 @@ fn objects(
     let mut seen = std::collections::BTreeSet::new();
     for carrier in outside {
         if seen.insert(&carrier.place) {
-            carriers.push(judge.carrier("", &carrier.place, &carrier.value, CarrierKind::Outside));
+            carriers.push(classifier.carrier(
+                "",
+                &carrier.place,
+                &carrier.value,
+                CarrierKind::Outside,
+            ));
         }
     }
     carriers

@@ -84,10 +84,10 @@ fn recent(
     if let Some(made) = cache.get(cluster, revision, shared.now_ms()) {
         return Ok(Some(made));
     }
-    let Some(wish) = shared.cached_cluster(cluster)? else {
+    let Some(cached) = shared.cached_cluster(cluster)? else {
         return Ok(None);
     };
-    let status = one(shared, &wish.record, &wish.intent)?;
+    let status = one(shared, &cached.record, &cached.intent)?;
     Ok(Some(cache.keep(status, revision, shared.now_ms())))
 }
 
@@ -120,7 +120,7 @@ pub fn one(
 ) -> Result<ClusterStatus, Problem> {
     let now = shared.now();
     let mut agents = shared.agents_of(record);
-    pace::lose_silent(&mut agents, intent, now);
+    pace::disconnect_silent(&mut agents, intent, now);
     let mut facts = facts_from(shared, record, intent, &agents, now)?;
     let operation = record.operation.as_ref().map(|id| shared.operation(id));
     let operation = operation.transpose()?.flatten();

@@ -41,7 +41,7 @@ pub fn watch(shared: &Arc<Shared>, cluster: String) -> Result<StatusStream, Prob
         clusters: BTreeMap::new(),
     };
     shared.spawn(async move {
-        watcher.tell(sender).await;
+        watcher.stream_to(sender).await;
         drop(place);
     });
     Ok(Box::pin(ReceiverStream::new(receiver)))
@@ -56,12 +56,12 @@ struct Watcher {
 }
 
 impl Watcher {
-    async fn tell(mut self, to: mpsc::Sender<Result<StatusEvent, Problem>>) {
+    async fn stream_to(mut self, to: mpsc::Sender<Result<StatusEvent, Problem>>) {
         let mut any = self.shared.status_events.subscribe();
         loop {
             any.mark_unchanged();
             let begun = Instant::now();
-            let news = self.news().await;
+            let news = self.changes().await;
             let watchers = u32::try_from(self.shared.status_events.watchers()).unwrap_or(u32::MAX);
             let pause = begun
                 .elapsed()
@@ -89,7 +89,7 @@ impl Watcher {
         }
     }
 
-    async fn news(&mut self) -> Result<Vec<StatusEvent>, Problem> {
+    async fn changes(&mut self) -> Result<Vec<StatusEvent>, Problem> {
         let mut events = Vec::new();
         let coordinator = status::coordinator(&self.shared);
         if self.coordinator.as_ref() != Some(&coordinator) {

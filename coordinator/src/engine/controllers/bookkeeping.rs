@@ -61,7 +61,7 @@ pub async fn record_caught_up(cx: &Context, view: &View) -> Result<bool, Problem
     let mut record = ClusterRecord::clone(&view.record);
     for node in &caught_up {
         record.behind.remove(&node.0);
-        cx.say(view, &node.0, "has caught up with the cluster's endpoint");
+        cx.log(view, &node.0, "has caught up with the cluster's endpoint");
     }
     if record.behind.is_empty() {
         // A repair that is under way has its own copy.

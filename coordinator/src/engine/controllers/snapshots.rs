@@ -18,13 +18,13 @@ const CLUSTERS_AT_ONCE: usize = 16;
 
 /// A node that was asked, or is being asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Asked {
+struct Request {
     at_ms: u64,
     failed: bool,
 }
 
 /// By cluster and node.
-type Lately = BTreeMap<(String, String), Asked>;
+type RecentRequests = BTreeMap<(String, String), Request>;
 
 type Taken = (String, Vec<(String, Result<SnapshotInfo, Problem>)>);
 
@@ -32,33 +32,38 @@ type Taken = (String, Vec<(String, Result<SnapshotInfo, Problem>)>);
 pub async fn run(shared: Arc<Shared>) {
     let mut tick = tokio::time::interval(LOOK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut lately = Lately::new();
+    let mut recent = RecentRequests::new();
     let mut taking: JoinSet<Taken> = JoinSet::new();
     loop {
         tick.tick().await;
         while let Some(Ok((cluster, results))) = taking.try_join_next() {
-            note(&mut lately, &cluster, &results);
+            note(&mut recent, &cluster, &results);
         }
         let now_ms = shared.now_ms();
-        lately.retain(|_, asked| now_ms.saturating_sub(asked.at_ms) < AGAIN_MS);
-        for record in shared.cached_clusters().into_iter().map(|wish| wish.record) {
+        recent.retain(|_, asked| now_ms.saturating_sub(asked.at_ms) < AGAIN_MS);
+        for record in shared
+            .cached_clusters()
+            .into_iter()
+            .map(|cached| cached.record)
+        {
             let Some(every) = record.spec.snapshots.every_seconds else {
                 continue;
             };
             if taking.len() >= CLUSTERS_AT_ONCE || at_work(&shared, &record) {
                 continue;
             }
-            let members = as_asked(snapshots::members(&shared, &record), &lately, &record.name);
+            let members =
+                with_requests(snapshots::members(&shared, &record), &recent, &record.name);
             let nodes = due(&members, u64::from(every) * 1_000, now_ms);
             if nodes.is_empty() {
                 continue;
             }
             for node in &nodes {
-                let asked = Asked {
+                let asked = Request {
                     at_ms: now_ms,
                     failed: false,
                 };
-                lately.insert((record.name.clone(), node.clone()), asked);
+                recent.insert((record.name.clone(), node.clone()), asked);
             }
             let shared = Arc::clone(&shared);
             let snapshot = shared.new_id().to_string();
@@ -70,22 +75,30 @@ pub async fn run(shared: Arc<Shared>) {
     }
 }
 
-fn note(lately: &mut Lately, cluster: &str, results: &[(String, Result<SnapshotInfo, Problem>)]) {
+fn note(
+    recent: &mut RecentRequests,
+    cluster: &str,
+    results: &[(String, Result<SnapshotInfo, Problem>)],
+) {
     for (node, result) in results {
         let Err(problem) = result else {
             continue;
         };
         tracing::warn!(cluster, node, %problem, "no snapshot; another member is asked");
-        if let Some(asked) = lately.get_mut(&(cluster.to_owned(), node.clone())) {
+        if let Some(asked) = recent.get_mut(&(cluster.to_owned(), node.clone())) {
             asked.failed = true;
         }
     }
 }
 
 /// Who was asked counts as one that holds it, until it is known to have failed; then others are asked.
-fn as_asked(mut members: Vec<MemberView>, lately: &Lately, cluster: &str) -> Vec<MemberView> {
+fn with_requests(
+    mut members: Vec<MemberView>,
+    recent: &RecentRequests,
+    cluster: &str,
+) -> Vec<MemberView> {
     for member in &mut members {
-        match lately.get(&(cluster.to_owned(), member.node.clone())) {
+        match recent.get(&(cluster.to_owned(), member.node.clone())) {
             None => {}
             Some(asked) if asked.failed => member.able = false,
             Some(asked) => member.newest_ms = member.newest_ms.max(Some(asked.at_ms)),
@@ -108,24 +121,24 @@ mod tests {
             leader: node == "a",
             newest_ms: None,
         };
-        let mut lately = Lately::new();
-        let ask = |lately: &mut Lately, now_ms| {
-            let members = as_asked(["a", "b", "c"].map(member).into(), lately, "prod");
+        let mut recent = RecentRequests::new();
+        let ask = |recent: &mut RecentRequests, now_ms| {
+            let members = with_requests(["a", "b", "c"].map(member).into(), recent, "prod");
             let nodes = due(&members, 3_600_000, now_ms);
             for node in &nodes {
-                let asked = Asked {
+                let asked = Request {
                     at_ms: now_ms,
                     failed: false,
                 };
-                lately.insert(("prod".to_owned(), node.clone()), asked);
+                recent.insert(("prod".to_owned(), node.clone()), asked);
             }
             nodes
         };
-        assert_eq!(ask(&mut lately, NOW), ["b", "c"]);
-        assert!(ask(&mut lately, NOW + 1).is_empty(), "they are at it");
+        assert_eq!(ask(&mut recent, NOW), ["b", "c"]);
+        assert!(ask(&mut recent, NOW + 1).is_empty(), "they are at it");
         let failed = Err(Problem::new("disk-full", "no space left"));
-        note(&mut lately, "prod", &[("c".to_owned(), failed)]);
-        assert_eq!(ask(&mut lately, NOW + 2), ["a"]);
-        assert!(ask(&mut lately, NOW + 3).is_empty());
+        note(&mut recent, "prod", &[("c".to_owned(), failed)]);
+        assert_eq!(ask(&mut recent, NOW + 2), ["a"]);
+        assert!(ask(&mut recent, NOW + 3).is_empty());
     }
 }

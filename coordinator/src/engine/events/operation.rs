@@ -98,12 +98,12 @@ impl OperationEvents {
 
 impl Watch {
     /// Until the operation has ended or nobody reads any more. `first` is how the record has it.
-    pub async fn tell(
+    pub async fn stream_to(
         mut self,
         first: OperationInfo,
         to: mpsc::Sender<Result<OperationEvent, Problem>>,
     ) {
-        let mut next = Some(self.news(Some(first)));
+        let mut next = Some(self.changes(Some(first)));
         while let Some(event) = next {
             if to.send(Ok(event)).await.is_err() {
                 return;
@@ -121,7 +121,7 @@ impl Watch {
             let line = tokio::select! {
                 biased;
                 line = self.lines.recv() => line,
-                changed = self.state.changed() => return changed.ok().map(|()| self.news(None)),
+                changed = self.state.changed() => return changed.ok().map(|()| self.changes(None)),
             };
             match line {
                 Ok(line) => {
@@ -135,14 +135,14 @@ impl Watch {
                 Err(broadcast::error::RecvError::Lagged(_)) => {}
                 Err(broadcast::error::RecvError::Closed) => {
                     let changed = self.state.changed().await;
-                    return changed.ok().map(|()| self.news(None));
+                    return changed.ok().map(|()| self.changes(None));
                 }
             }
         }
     }
 
     /// The nodes that are not as this watcher was told last. `operation` is how the record has it, which hears of the end first.
-    fn news(&mut self, operation: Option<OperationInfo>) -> OperationEvent {
+    fn changes(&mut self, operation: Option<OperationInfo>) -> OperationEvent {
         let state = self.state.borrow_and_update().clone();
         let told = std::mem::replace(&mut self.told, state);
         if operation.as_ref().is_some_and(is_over) || self.told.operation.is_none() {
@@ -209,7 +209,7 @@ mod tests {
         let watched = OperationEvents::default();
         watched.state(&info("running"), nodes(10_000, &[]));
         let (to, mut told) = mpsc::channel(1);
-        let task = tokio::spawn(watched.watch("o", false).tell(info("running"), to));
+        let task = tokio::spawn(watched.watch("o", false).stream_to(info("running"), to));
         let first = told.recv().await.unwrap().unwrap();
         assert_eq!(first.nodes.len(), 10_000, "who comes later is told all");
         watched.state(&info("running"), nodes(10_000, &[7]));
@@ -234,7 +234,7 @@ mod tests {
         let watched = OperationEvents::default();
         watched.state(&info("running"), nodes(50, &[]));
         let (to, mut told) = mpsc::channel(1);
-        tokio::spawn(watched.watch("o", true).tell(info("running"), to));
+        tokio::spawn(watched.watch("o", true).stream_to(info("running"), to));
         for joins in [&[][..], &[7], &[7, 8]] {
             watched.state(&info("running"), nodes(50, joins));
             let event = told.recv().await.unwrap().unwrap();
@@ -254,7 +254,7 @@ mod tests {
         let (to, mut told) = mpsc::channel(1);
         let watch = watched.watch("o", false);
         watched.end("o");
-        watch.tell(ended.clone(), to).await;
+        watch.stream_to(ended.clone(), to).await;
         let event = told.recv().await.unwrap().unwrap();
         assert_eq!(event.operation, Some(ended));
     }
@@ -263,7 +263,7 @@ mod tests {
     async fn who_does_not_read_is_told_the_sum_of_it() {
         let watched = OperationEvents::default();
         let (to, mut told) = mpsc::channel(1);
-        let task = tokio::spawn(watched.watch("o", false).tell(info("running"), to));
+        let task = tokio::spawn(watched.watch("o", false).stream_to(info("running"), to));
         for n in 0..2 * LINES {
             watched.state(&info("running"), nodes(50, &[n % 50]));
             watched.line("o", "w1", "x".to_owned());

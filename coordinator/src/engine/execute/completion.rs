@@ -84,7 +84,7 @@ pub fn report_end(cx: &mut Context, operation: &OperationRecord) {
         "operation finished"
     );
     let mut nodes = Arc::default();
-    if let Ok(Some(view)) = cx.look() {
+    if let Ok(Some(view)) = cx.observe() {
         let round = round::next(&view.facts, &view.intent, view.now);
         nodes = Arc::new(round.progress);
     }

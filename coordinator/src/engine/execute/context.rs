@@ -56,7 +56,7 @@ impl Context {
     }
 
     /// Reads the cluster's records. Returns `None` if the cluster does not exist.
-    pub fn durable(&mut self) -> Result<Option<StoredView>, Problem> {
+    pub fn read_records(&mut self) -> Result<Option<StoredView>, Problem> {
         let Some(durable) = self.observer.read(&self.shared)? else {
             return Ok(None);
         };
@@ -77,8 +77,8 @@ impl Context {
     }
 
     /// Reads the cluster's records and observes its nodes.
-    pub fn look(&mut self) -> Result<Option<View>, Problem> {
-        let Some(durable) = self.durable()? else {
+    pub fn observe(&mut self) -> Result<Option<View>, Problem> {
+        let Some(durable) = self.read_records()? else {
             return Ok(None);
         };
         let view = self
@@ -104,7 +104,7 @@ impl Context {
     }
 
     /// Writes a line about `node` to the log, and sends it to the operation's watchers.
-    pub fn say(&self, view: &StoredView, node: &str, line: &str) {
+    pub fn log(&self, view: &StoredView, node: &str, line: &str) {
         tracing::info!(cluster = %self.cluster, %node, "{line}");
         if let Some(operation) = &view.operation {
             self.shared
@@ -114,7 +114,7 @@ impl Context {
     }
 
     /// Counts a failed attempt of a step, and schedules the retry.
-    pub fn trouble(
+    pub fn record_failure(
         &mut self,
         kind: StepKind,
         subject: &NodeName,

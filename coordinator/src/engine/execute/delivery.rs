@@ -39,7 +39,7 @@ pub async fn write_orders(
     for record in orders {
         let id = record.order.id.clone();
         cx.observer.orders.know(id, revision, Arc::clone(record));
-        cx.say(view, &record.subject, record.step.properties().description);
+        cx.log(view, &record.subject, record.step.properties().description);
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&SideStep]) -> Result
                 }
             }
             SideStep::TaintNode { node, .. } => {
-                written |= send_with(cx, view, step, out_of_service::taken_out(view, node)).await?;
+                written |= send_with(cx, view, step, out_of_service::take_out(view, node)).await?;
             }
             _ => orders.extend(OrderBuilder::new(&cx.shared, view).side(step).map(Arc::new)),
         }

@@ -23,13 +23,10 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
     if is_not_yet(pending.step, &problem) {
         return;
     }
-    cx.say(
-        view,
-        &pending.subject,
-        &format!("{}: {problem}", pending.step.properties().description),
-    );
+    let step = pending.step.properties().description;
+    cx.log(view, &pending.subject, &format!("{step}: {problem}"));
     for line in &result.log_tail {
-        cx.say(view, &pending.subject, &format!("  | {line}"));
+        cx.log(view, &pending.subject, &format!("  | {line}"));
     }
     // An order of an earlier operation ran with what this one may have corrected.
     let operation = view.operation.as_ref();
@@ -40,15 +37,15 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
         return;
     }
     let subject = NodeName(pending.subject.clone());
-    let trouble = cx.trouble(pending.step, &subject, problem.to_string(), view.now);
+    let trouble = cx.record_failure(pending.step, &subject, problem.to_string(), view.now);
     trouble.permanent = permanent;
     if pending.step == StepKind::Probe {
-        give_up_proof(cx, view.record.spec.probes);
+        limit_probe_attempts(cx, view.record.spec.probes);
     }
 }
 
 /// After as many tries as the file grants; every member fails at it by itself.
-fn give_up_proof(cx: &mut Context, tries: u32) {
+fn limit_probe_attempts(cx: &mut Context, tries: u32) {
     let proofs = cx
         .troubles
         .iter_mut()
@@ -67,14 +64,14 @@ pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str)
     let permanent = last.is_some_and(|it| it.permanent);
     cx.troubles.retain(|it| !is_part(it));
     let problem = Problem::new("join-abandoned", "the join was abandoned").because(&error);
-    cx.trouble(StepKind::AddMember, node, error, view.now)
+    cx.record_failure(StepKind::AddMember, node, error, view.now)
         .permanent = permanent;
     let operation = view.operation.as_ref();
     Step::failed(operation, StepKind::AddMember, &node.0, problem, view.now)
 }
 
 /// Orders that will bring no result: their node is gone while the membership change has to go on, or they are long overdue.
-pub async fn give_up_lost(cx: &mut Context, view: &mut View) -> Result<(), Problem> {
+pub async fn expire_lost_orders(cx: &mut Context, view: &mut View) -> Result<(), Problem> {
     let started_ms = cx.shared.started_ms;
     let lost: Vec<_> = view
         .pending
@@ -91,22 +88,15 @@ pub async fn give_up_lost(cx: &mut Context, view: &mut View) -> Result<(), Probl
             continue;
         }
         let error = format!("{} gave no result", pending.on);
-        cx.say(
-            view,
-            &pending.subject,
-            &format!("{}: {error}", pending.step.properties().description),
-        );
+        let step = pending.step.properties().description;
+        cx.log(view, &pending.subject, &format!("{step}: {error}"));
         if pending.step != StepKind::PromoteMember {
-            cx.trouble(
-                pending.step,
-                &NodeName(pending.subject.clone()),
-                error,
-                view.now,
-            );
+            let subject = NodeName(pending.subject.clone());
+            cx.record_failure(pending.step, &subject, error, view.now);
         }
     }
     if !lost.is_empty()
-        && let Some(newer) = cx.look()?
+        && let Some(newer) = cx.observe()?
     {
         *view = newer;
     }

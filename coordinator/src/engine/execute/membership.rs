@@ -76,7 +76,7 @@ impl MembershipLock<'_> {
             let role = if voter.is_some() { "voter" } else { "learner" };
             let reason = reason::undone(&view.facts, &view.intent, change, view.now);
             let line = format!("removing etcd {role} {member:x}: {reason}");
-            self.cx.say(view, &change.node.0, &line);
+            self.cx.log(view, &change.node.0, &line);
         }
     }
 
@@ -107,7 +107,7 @@ impl MembershipLock<'_> {
             )
             | None => "is a member",
         };
-        self.cx.say(self.view, &node.0, line);
+        self.cx.log(self.view, &node.0, line);
         Ok(())
     }
 
@@ -122,7 +122,7 @@ impl MembershipLock<'_> {
         };
         let reason = self.reason(reason::released);
         let line = format!("{line}; the membership lock was released: {reason}");
-        self.cx.say(self.view, &node.0, &line);
+        self.cx.log(self.view, &node.0, &line);
         Ok(())
     }
 
@@ -143,7 +143,7 @@ impl MembershipLock<'_> {
             false => "its join was given up; nothing of it is left in etcd",
         };
         let line = format!("{line}; the membership lock was released: {reason}");
-        self.cx.say(self.view, &node.0, &line);
+        self.cx.log(self.view, &node.0, &line);
         Ok(())
     }
 

@@ -7,7 +7,7 @@ pub mod ports;
 pub mod storage;
 
 use crate::engine::observe::View;
-use crate::engine::observe::endpoint::behind_target;
+use crate::engine::observe::endpoint::servers_behind_target;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
@@ -216,7 +216,7 @@ impl<'a> OrderBuilder<'a> {
             SideStep::Probe { node } => Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&self.target())),
                 servers: if spec.node(&node.0)?.config.member {
-                    behind_target(self.facts, intent)
+                    servers_behind_target(self.facts, intent)
                 } else {
                     Vec::new()
                 },

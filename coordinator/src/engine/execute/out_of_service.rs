@@ -6,7 +6,7 @@ use crate::store::Transaction;
 use quorate_planner::model::{NodeName, OutOfService};
 
 /// Written together with the order: whatever becomes of that, the taint is not forgotten on a node that comes back.
-pub fn taken_out(view: &View, node: &NodeName) -> Transaction {
+pub fn take_out(view: &View, node: &NodeName) -> Transaction {
     let mut record = ClusterRecord::clone(&view.record);
     let lease = view.facts.node(node).life.lease.known().copied();
     let lease_us = lease.unwrap_or_default().renewed_us;

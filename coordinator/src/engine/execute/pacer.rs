@@ -13,9 +13,9 @@ pub struct Pacer {
     /// The pace that each connected agent was last sent.
     pub paced: BTreeMap<String, Pace>,
     /// Whether the cluster has a policy for dead nodes.
-    pub closely: bool,
+    pub handles_dead_nodes: bool,
     /// Whether a node is silent or out of service, so that every report matters.
-    pub watches: bool,
+    pub has_suspects: bool,
 }
 
 impl Pacer {
@@ -32,7 +32,7 @@ impl Pacer {
     }
 
     /// What they have reported is out of date, and the next step waits for them. An agent that is told its pace reports at once.
-    pub fn hurry_members(&mut self, view: &StoredView) {
+    pub fn request_member_reports(&mut self, view: &StoredView) {
         for member in view.intent.members() {
             self.paced.remove(&member.name.0);
         }
@@ -44,14 +44,14 @@ impl Pacer {
         let pace = watched_ms(&view.intent, at_work);
         let watch = endpoint::watched(&view.record);
         let suspects = dead::watched(&view.facts, &view.intent);
-        self.closely = dead::acts(&view.intent);
-        self.watches = !suspects.is_empty();
+        self.handles_dead_nodes = dead::acts(&view.intent);
+        self.has_suspects = !suspects.is_empty();
         let workers = Pace {
             report_ms: worker_ms(&view.intent, at_work),
             watch,
             suspects: Vec::new(),
             heartbeat_ms: heartbeat_ms(&view.intent, false),
-            isolation: isolation::told(&view.record),
+            isolation: isolation::terms(&view.record),
         };
         let balancers = Pace {
             report_ms: pace,
@@ -64,7 +64,7 @@ impl Pacer {
         };
         let (control, watched) = (names(|node| node.member), names(is_watched));
         let members = Pace {
-            report_ms: liveness::looking_ms(&view.facts, &suspects, pace),
+            report_ms: liveness::watch_interval_ms(&view.facts, &suspects, pace),
             suspects: suspects.into_iter().map(|node| node.0).collect(),
             ..balancers.clone()
         };

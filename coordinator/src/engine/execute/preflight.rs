@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 const NO_MACHINE_ID: [&str; 2] = ["", "uninitialized"];
 
 /// Those that are about this newcomer, as its own. Agents call them `Reach-NODE-PORT`.
-pub fn seen_from(member: &str, node: &str, findings: &[Finding]) -> Vec<Finding> {
+pub fn findings_from(member: &str, node: &str, findings: &[Finding]) -> Vec<Finding> {
     let own = |finding: &Finding| {
         let about = finding.name.strip_prefix("Reach-")?.rsplit_once('-');
         let (_, port) = about.filter(|(of, _)| *of == node)?;
@@ -48,7 +48,7 @@ impl<'a> DuplicateMachines<'a> {
     }
 
     /// Puts into an order what the node that it examines cannot see.
-    pub fn tell(&self, order: &mut Order, node: &NodeName, seen: Vec<Finding>) {
+    pub fn add_findings(&self, order: &mut Order, node: &NodeName, seen: Vec<Finding>) {
         if let Some(Action::Preflight(preflight)) = &mut order.action {
             preflight.told = self.of(&node.0);
             preflight.told.extend(seen);
@@ -239,7 +239,7 @@ mod tests {
                 "10.0.0.4:2380 is not reachable",
             )),
         };
-        let seen = seen_from("n1", "n-4", &["n", "n-4", "n-4-1"].map(finding));
+        let seen = findings_from("n1", "n-4", &["n", "n-4", "n-4-1"].map(finding));
         assert_eq!(seen.len(), 1);
         assert_eq!(seen[0].name, "ReachedFrom-n1-2380");
         let problem = seen[0].problem.clone().unwrap_or_default();

@@ -6,7 +6,7 @@ use super::context::{ASKED_AT_ONCE, Context};
 use super::delivery::{self, ORDERS_TOGETHER};
 use super::orders::OrderBuilder;
 use super::orders::ports::{self, Peer};
-use super::preflight::{DuplicateMachines, seen_from};
+use super::preflight::{DuplicateMachines, findings_from};
 use super::query;
 use crate::engine::observe::View;
 use crate::engine::shared::Shared;
@@ -71,13 +71,13 @@ pub fn start_preflights(
     for nodes in nodes.chunks(TRIED_TOGETHER) {
         let checks = port_checks(&cx.shared, view, nodes);
         if !checks.is_empty() {
-            let tried = try_all(Arc::clone(&cx.shared), checks, nodes.to_vec());
+            let tried = check_ports(Arc::clone(&cx.shared), checks, nodes.to_vec());
             fetch(cx, nodes.iter().map(step).collect(), TRY_TURNS, tried);
             continue;
         }
         for node in nodes {
             if let Some(mut record) = OrderBuilder::new(&cx.shared, view).side(&step(node)) {
-                twins.tell(&mut record.order, node, Vec::new());
+                twins.add_findings(&mut record.order, node, Vec::new());
                 orders.push(Arc::new(record));
             }
         }
@@ -111,7 +111,7 @@ fn port_checks(shared: &Shared, view: &View, nodes: &[NodeName]) -> Vec<(String,
 }
 
 /// For each of the nodes. An agent that does not answer, or is too old to know the order, has nothing to say of them.
-async fn try_all(
+async fn check_ports(
     shared: Arc<Shared>,
     asks: Vec<(String, Order)>,
     nodes: Vec<NodeName>,
@@ -131,7 +131,7 @@ async fn try_all(
     let given = |node: &NodeName| {
         let seen = wrong
             .iter()
-            .flat_map(|(member, findings)| seen_from(member, &node.0, findings));
+            .flat_map(|(member, findings)| findings_from(member, &node.0, findings));
         Ok(Prerequisites {
             findings: seen.collect(),
             ..Prerequisites::default()
@@ -160,7 +160,8 @@ fn fetch(
     let (cluster, operation) = (cx.cluster.clone(), cx.operation.clone());
     cx.shared.spawn(async move {
         let turn = tokio::time::timeout(TURN_WITHIN, asking.acquire_many(turns)).await;
-        let answers = match turn.is_ok() && goes_on(&shared, &cluster) == Some(operation) {
+        let answers = match turn.is_ok() && running_operation(&shared, &cluster) == Some(operation)
+        {
             true => ask.await,
             false => Vec::new(),
         };
@@ -179,7 +180,7 @@ pub async fn send_orders(cx: &mut Context, mut came: Vec<Fetched>) -> Result<(),
     let nodes: BTreeSet<&NodeName> = came.iter().map(|(step, _)| step.nodes().1).collect();
     cx.fetching.retain(|run| !nodes.contains(&run.subject));
     // Of an operation that was cancelled meanwhile nothing begins.
-    let Some(view) = cx.look()?.filter(|view| view.begins()) else {
+    let Some(view) = cx.observe()?.filter(|view| view.may_start_steps()) else {
         return Ok(());
     };
     let twins = DuplicateMachines::among(&view.agents);
@@ -204,8 +205,8 @@ async fn send_batch(
             None => continue,
             Some(Ok(given)) => std::mem::take(given),
             Some(Err(problem)) => {
-                cx.say(view, &subject.0, &format!("no join material: {problem}"));
-                cx.trouble(step.kind(), subject, problem.to_string(), view.now);
+                cx.log(view, &subject.0, &format!("no join material: {problem}"));
+                cx.record_failure(step.kind(), subject, problem.to_string(), view.now);
                 let (operation, problem) = (view.operation.as_ref(), problem.clone());
                 failed.push(Step::failed(
                     operation,
@@ -220,7 +221,7 @@ async fn send_batch(
         let Some(mut record) = OrderBuilder::new(&cx.shared, view).side(step) else {
             continue;
         };
-        twins.tell(&mut record.order, subject, given.findings);
+        twins.add_findings(&mut record.order, subject, given.findings);
         orders.push(Arc::new(record));
         sealed.push(given.sealed);
     }
@@ -233,7 +234,7 @@ async fn send_batch(
 }
 
 /// The operation under way, unless it was cancelled.
-fn goes_on(shared: &Shared, cluster: &str) -> Option<String> {
-    let wish = shared.cached_cluster(cluster).ok()??;
-    shared.goes_on(&wish.record).ok()?
+fn running_operation(shared: &Shared, cluster: &str) -> Option<String> {
+    let cached = shared.cached_cluster(cluster).ok()??;
+    shared.running_operation(&cached.record).ok()?
 }

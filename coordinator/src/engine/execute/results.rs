@@ -63,19 +63,19 @@ pub async fn record_all(
     after_step: AfterStep,
 ) -> Result<(), Problem> {
     for batch in came.chunks(RESULTS_TOGETHER) {
-        finish(cx, batch, after_step).await?;
+        record_batch(cx, batch, after_step).await?;
     }
     Ok(())
 }
 
-async fn finish(
+async fn record_batch(
     cx: &mut Context,
     came: &[ReceivedResult],
     after_step: AfterStep,
 ) -> Result<(), Problem> {
     let mut tries = 0;
     loop {
-        let Some(view) = cx.durable()? else {
+        let Some(view) = cx.read_records()? else {
             return Ok(());
         };
         let settled = match_orders(cx, &view, came);
@@ -84,7 +84,7 @@ async fn finish(
         }
         tries += 1;
         let before = cx.troubles.clone();
-        match settle(cx, &view, &settled, after_step).await {
+        match commit_batch(cx, &view, &settled, after_step).await {
             Ok(()) => break,
             // An operator wrote the cluster's record in the same moment.
             Err(problem) if problem.code == "refused-conflict" && tries < SETTLE_TRIES => {
@@ -124,14 +124,14 @@ fn match_orders<'a>(
         };
         cx.observer.order_ended(pending, result, ended);
         if pending.step.properties().changes_membership {
-            cx.pacer.hurry_members(view);
+            cx.pacer.request_member_reports(view);
         }
         settled.push((Arc::clone(pending), result));
     }
     settled
 }
 
-async fn settle(
+async fn commit_batch(
     cx: &mut Context,
     view: &StoredView,
     settled: &[Settled<'_>],
@@ -159,9 +159,9 @@ async fn settle(
             && let Some(error) =
                 preflight_retry::may_pass(&result.findings, &pending.subject, &cx.troubles)
         {
-            cx.say(view, &pending.subject, &error);
+            cx.log(view, &pending.subject, &error);
             let subject = NodeName(pending.subject.clone());
-            cx.trouble(pending.step, &subject, error, view.now);
+            cx.record_failure(pending.step, &subject, error, view.now);
         } else if ok {
             // Any earlier failure on the node may have come from a broken image, so an import clears them all.
             let is_import =
@@ -278,6 +278,6 @@ fn succeeded(
         pending.step.properties().description,
         result.duration_ms as f64 / 1000.0,
     );
-    cx.say(view, subject, &format!("{step} took {seconds:.1} s"));
+    cx.log(view, subject, &format!("{step} took {seconds:.1} s"));
     changes
 }

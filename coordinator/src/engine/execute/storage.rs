@@ -43,7 +43,7 @@ pub fn record_answer(cx: &Context, view: &StoredView, pending: &OrderRecord, res
     };
     let before = cx.shared.storage.set(&cx.cluster, answer.clone());
     if before.map(|it| (it.node, it.verdict)) != Some((answer.node, answer.verdict)) {
-        cx.say(view, &pending.subject, &line);
+        cx.log(view, &pending.subject, &line);
     }
 }
 

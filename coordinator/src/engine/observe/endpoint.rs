@@ -127,7 +127,7 @@ pub fn servers(facts: &Facts) -> Vec<ServingMember> {
 }
 
 /// Those of them that are to be found behind the endpoint, or the rotation's target: a member's own address leads to that member alone.
-pub fn behind_target(facts: &Facts, intent: &Intent) -> Vec<ServingMember> {
+pub fn servers_behind_target(facts: &Facts, intent: &Intent) -> Vec<ServingMember> {
     let rotation = intent.rotation();
     let target = rotation.filter(|it| !it.external).map(|it| &it.target.host);
     let alone = target.and_then(|host| intent.member_at(host));

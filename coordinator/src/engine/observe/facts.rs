@@ -42,6 +42,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     tracker.observe_followers(follow.map(|(_, it)| it.member_id), sources.now);
     let list = tracker.observe(member_list(&views), sources.now);
     liveness::observe(sources, &list, &mut nodes, &mut tracker.lives);
+    let names = |set: &BTreeSet<String>| set.iter().cloned().map(NodeName).collect();
     Facts {
         nodes,
         etcd: EtcdFacts {
@@ -51,26 +52,18 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         },
         founder: sources.record.founder.clone().map(NodeName),
         change: sources.change.clone(),
-        dirty: sources.record.dirty.iter().cloned().map(NodeName).collect(),
+        dirty: names(&sources.record.dirty),
         running: sources.running.clone().into(),
         troubles: sources.troubles.to_vec().into(),
         objects: endpoint::objects(sources),
-        behind: sources
-            .record
-            .behind
-            .iter()
-            .cloned()
-            .map(NodeName)
-            .collect(),
+        behind: names(&sources.record.behind),
         verify: sources.verify,
         proven: sources.proven.clone(),
         quiet_since: tracker.quiet_since(),
         dialers,
         stray_proxies: endpoint::stray_proxies(sources),
         formed: sources.record.formed,
-        may_hold: (sources.record.may_hold.iter().cloned())
-            .map(NodeName)
-            .collect(),
+        may_hold: names(&sources.record.may_hold),
         out_since: tracker.out_since(),
         out_of_service: sources
             .record
@@ -119,11 +112,7 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     };
     let marks = marks(sources, name, report);
     facts.etcd_running = Observed::Known(report.etcd.as_ref().is_some_and(|view| view.running));
-    if let Some(kube) = &report.kube {
-        facts.api_ready = Observed::Known(kube.api_ready);
-    } else {
-        facts.api_ready = Observed::Known(false);
-    }
+    facts.api_ready = Observed::Known(report.kube.as_ref().is_some_and(|it| it.api_ready));
     facts.balancer = Observed::Known(balancer(sources, name, report));
     facts.marks = Observed::Known(marks);
     facts.endpoint = endpoint::endpoint(report);

@@ -20,7 +20,7 @@ pub fn heartbeat_ms(intent: &Intent) -> u32 {
 }
 
 /// What nodes are told; nothing where no terms were ever given.
-pub fn told(record: &ClusterRecord) -> Option<Isolation> {
+pub fn terms(record: &ClusterRecord) -> Option<Isolation> {
     let IsolationRecord {
         fence_ms,
         generation,

@@ -23,7 +23,10 @@ pub fn alive(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
 }
 
 /// Those of before the endpoint moved last.
-fn of_before(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<String> {
+fn issued_before_move(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+) -> Vec<String> {
     let alive = alive(agents);
     alive.intersection(&record.join_tokens).cloned().collect()
 }
@@ -40,7 +43,7 @@ pub fn carriers(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
 ) -> Vec<EndpointCarrier> {
-    let tokens = of_before(record, agents).into_iter();
+    let tokens = issued_before_move(record, agents).into_iter();
     let carrier = |token: String| EndpointCarrier {
         place: format!("join lines with the token {token}"),
         value: "an earlier endpoint".into(),
@@ -52,8 +55,11 @@ pub fn carriers(
 }
 
 /// What is said when the earlier address goes.
-pub fn farewell(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Option<String> {
-    let tokens = of_before(record, agents);
+pub fn drop_warning(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+) -> Option<String> {
+    let tokens = issued_before_move(record, agents);
     (!tokens.is_empty()).then(|| {
         format!(
             "join lines with the tokens {} name the address that goes; {}",

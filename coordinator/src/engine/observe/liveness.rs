@@ -186,7 +186,7 @@ impl Witnesses {
 }
 
 /// Of control planes: with somebody silent they look closely.
-pub fn looking_ms(facts: &Facts, suspects: &[NodeName], usual: u32) -> u32 {
+pub fn watch_interval_ms(facts: &Facts, suspects: &[NodeName], usual: u32) -> u32 {
     let known = |node: &NodeName| facts.out_of_service.contains_key(node);
     if suspects.is_empty() {
         usual

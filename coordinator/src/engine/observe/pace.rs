@@ -59,7 +59,7 @@ pub fn heartbeat_ms(intent: &Intent, watched: bool) -> u32 {
 }
 
 /// For those who only look: a session that says nothing any more proves nothing.
-pub fn lose_silent(agents: &mut BTreeMap<String, AgentState>, intent: &Intent, now: Time) {
+pub fn disconnect_silent(agents: &mut BTreeMap<String, AgentState>, intent: &Intent, now: Time) {
     for node in &intent.nodes {
         let beat_ms = match heartbeat_ms(intent, is_watched(node)) {
             0 => HEARTBEAT_SECONDS * 1_000,
@@ -158,7 +158,7 @@ mod tests {
                 ..AgentState::default()
             };
             let mut agents = BTreeMap::from([(node.to_owned(), agent)]);
-            lose_silent(&mut agents, &intent(1), Time(1_000_000 + silent_ms));
+            disconnect_silent(&mut agents, &intent(1), Time(1_000_000 + silent_ms));
             assert_eq!(agents[node].connected, there, "{node}: {silent_ms} ms");
         }
     }

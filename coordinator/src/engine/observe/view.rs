@@ -50,7 +50,7 @@ impl StoredView {
     }
 
     /// Whether there is an operation of which steps may begin.
-    pub fn begins(&self) -> bool {
+    pub fn may_start_steps(&self) -> bool {
         self.operation.is_some() && self.cancelled_by().is_none()
     }
 }

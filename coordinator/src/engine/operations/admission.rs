@@ -138,7 +138,7 @@ async fn after_commit(
     notify: Notify,
 ) -> Result<(), Problem> {
     let revision = written.await.map_err(stored)?;
-    let record = shared.cache.know(record, revision).record;
+    let record = shared.cache.insert(record, revision).record;
     if let Some(older) = older {
         shared.operation_events.end(&older.id);
     }

@@ -83,44 +83,26 @@ pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
 
 fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
     let (_, subject) = step.nodes();
+    let what = step.kind().properties().description;
     #[expect(clippy::wildcard_enum_match_arm, reason = "most steps have no details")]
     let detail = match step {
         SideStep::Install {
             images_only: true, ..
         } => "importing the image archives that have changed".to_owned(),
         SideStep::Install { node, .. } => {
-            let packages = record
-                .spec
-                .node(&node.0)
-                .map(|n| desired::packages(&record.spec, n).join(", "));
-            format!(
-                "{}: {}",
-                step.kind().properties().description,
-                packages.unwrap_or_default()
-            )
+            let node = record.spec.node(&node.0);
+            let packages = node.map(|it| desired::packages(&record.spec, it).join(", "));
+            format!("{what}: {}", packages.unwrap_or_default())
         }
-        SideStep::ConfigureBalancer { members, .. } => {
-            let members: Vec<&str> = members.iter().map(|m| m.0.as_str()).collect();
-            format!(
-                "{}: {}",
-                step.kind().properties().description,
-                if members.is_empty() {
-                    "no member yet".into()
-                } else {
-                    members.join(", ")
-                }
-            )
+        SideStep::ConfigureBalancer { members, .. } if members.is_empty() => {
+            format!("{what}: no member yet")
         }
-
-        SideStep::RestartProxies { nodes, .. } => {
+        SideStep::ConfigureBalancer { members: nodes, .. }
+        | SideStep::RestartProxies { nodes, .. } => {
             let nodes: Vec<&str> = nodes.iter().map(|node| node.0.as_str()).collect();
-            format!(
-                "{}: {}",
-                step.kind().properties().description,
-                nodes.join(", ")
-            )
+            format!("{what}: {}", nodes.join(", "))
         }
-        _ => step.kind().properties().description.to_owned(),
+        _ => what.to_owned(),
     };
     self::step(&subject.0, step.kind().properties().action, detail)
 }

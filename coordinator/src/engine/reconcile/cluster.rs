@@ -37,7 +37,7 @@ const AFTER_PANIC: Duration = Duration::from_secs(10);
 
 /// When the next round may come. Rounds take as long as a cluster is large: of a small one nobody notices the pause, and a large one does
 /// not live for its rounds.
-struct Rest {
+struct NextRound {
     results: Instant,
     reports: Instant,
 }
@@ -62,11 +62,19 @@ pub fn start(shared: &Arc<Shared>, cluster: &str) {
         fetched: Vec::new(),
     };
     let run = Box::pin(cluster_loop.run(events));
-    shared.spawn(outlive(Arc::clone(shared), cluster.to_owned(), run));
+    shared.spawn(restart_on_panic(
+        Arc::clone(shared),
+        cluster.to_owned(),
+        run,
+    ));
 }
 
 /// After a panic another loop goes on from what is on disk.
-async fn outlive(shared: Arc<Shared>, cluster: String, run: impl Future<Output = ()> + Send) {
+async fn restart_on_panic(
+    shared: Arc<Shared>,
+    cluster: String,
+    run: impl Future<Output = ()> + Send,
+) {
     if !panics::ends(run).await {
         tracing::error!(%cluster, "the cluster's loop panicked, and begins anew: please report it");
         tokio::time::sleep(AFTER_PANIC).await;
@@ -89,7 +97,7 @@ impl ClusterLoop {
                 return;
             }
             let now = Instant::now();
-            let rest = Rest {
+            let rest = NextRound {
                 results: now + self.reconciler.busy * PAUSE_FOR_RESULTS,
                 reports: now + (self.reconciler.busy * PAUSE_FOR_REPORTS).max(REPORTS_TOGETHER),
             };
@@ -114,18 +122,18 @@ impl ClusterLoop {
         let at_work = self.at_work();
         let pause = if at_work {
             REPORT_AT_WORK_MS
-        } else if self.reconciler.cx.pacer.closely {
+        } else if self.reconciler.cx.pacer.handles_dead_nodes {
             LOOK_CLOSELY_MS
         } else {
             REPORT_AT_REST_MS
         };
         let pause = Duration::from_millis(pause.into());
         let latest = from + Duration::from_millis(REPORT_AT_REST_MS.into());
-        let heeds_all = at_work || self.reconciler.cx.pacer.watches;
+        let heeds_all = at_work || self.reconciler.cx.pacer.has_suspects;
         let mut until = from + pause;
         loop {
             let came = tokio::time::timeout_at(until, events.recv()).await;
-            if came.is_ok() || heeds_all || until >= latest || !self.hears_all() {
+            if came.is_ok() || heeds_all || until >= latest || !self.all_agents_responsive() {
                 return came;
             }
             until += pause;
@@ -133,8 +141,8 @@ impl ClusterLoop {
     }
 
     /// A round costs ten times as much, and would find nobody who has fallen silent.
-    fn hears_all(&mut self) -> bool {
-        let Ok(Some(durable)) = self.reconciler.cx.durable() else {
+    fn all_agents_responsive(&mut self) -> bool {
+        let Ok(Some(durable)) = self.reconciler.cx.read_records() else {
             return false;
         };
         let silent_ms = |agent: &AgentState| durable.now.since(Time(agent.heard_ms));
@@ -148,7 +156,7 @@ impl ClusterLoop {
         &mut self,
         first: LoopEvent,
         events: &mut mpsc::Receiver<LoopEvent>,
-        rest: &Rest,
+        rest: &NextRound,
     ) {
         let mut until = rest.reports;
         let mut next = Some(first);
@@ -167,7 +175,7 @@ impl ClusterLoop {
     }
 
     fn at_work(&mut self) -> bool {
-        let durable = self.reconciler.cx.durable().ok().flatten();
+        let durable = self.reconciler.cx.read_records().ok().flatten();
         durable.is_some_and(|it| it.at_work())
     }
 
@@ -187,7 +195,7 @@ impl ClusterLoop {
 
     /// Results are collected; whatever looks at what they change comes after them.
     async fn take(&mut self, event: LoopEvent) {
-        if self.results.len() >= RESULTS_TOGETHER || event.looks_at_orders() {
+        if self.results.len() >= RESULTS_TOGETHER || event.needs_recorded_results() {
             self.write_results().await;
         }
         let cx = &mut self.reconciler.cx;
@@ -220,7 +228,7 @@ async fn order_progressed(
     node: &str,
     progress: OrderProgress,
 ) -> Result<(), Problem> {
-    let Some(view) = cx.durable()? else {
+    let Some(view) = cx.read_records()? else {
         return Ok(());
     };
     let order = view.pending.get(&progress.id);

@@ -24,19 +24,19 @@ pub struct ProgressDeadline {
 impl ProgressDeadline {
     /// As long as a machine is waited for that was started again.
     pub fn is_over(&mut self, view: &View, round: &Round) -> bool {
-        let moves = moves(view, round);
+        let moves = makes_progress(view, round);
         if self.operation != view.record.operation || moves {
             self.operation.clone_from(&view.record.operation);
             self.since = None;
         }
         let since = *self.since.get_or_insert(view.now);
         let applies = operations::current(&view.record).is_none_or(|it| it.has_progress_deadline());
-        !moves && applies && view.now.since(since) >= most(view, round)
+        !moves && applies && view.now.since(since) >= limit_ms(view, round)
     }
 }
 
 /// For how long nothing may move.
-fn most(view: &View, round: &Round) -> u64 {
+fn limit_ms(view: &View, round: &Round) -> u64 {
     if view.cancelled_by().is_some() {
         let may_complete = view.slot.is_some() && round.outcome == Outcome::Working;
         return if may_complete { SLOT_STANDS_MS } else { 0 };
@@ -49,8 +49,8 @@ fn most(view: &View, round: &Round) -> u64 {
 }
 
 /// An order to a machine that is away waits as well. What a cancelled operation would still do does not begin.
-fn moves(view: &View, round: &Round) -> bool {
-    let begins = view.begins();
+fn makes_progress(view: &View, round: &Round) -> bool {
+    let begins = view.may_start_steps();
     let steps = round.side.iter().filter(|_| begins).map(SideStep::kind);
     let running = view.facts.running.iter();
     let running = running.filter(|run| view.facts.node(&run.on).connected);

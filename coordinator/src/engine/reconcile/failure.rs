@@ -62,7 +62,7 @@ fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
     )
     .at(names.join(", "))
     .because(causes(each))
-    .next(again(&view.record))
+    .next(next_step(&view.record))
 }
 
 /// What the operation waited for.
@@ -84,7 +84,7 @@ fn waited(view: &View, round: &Round) -> Problem {
         .because(causes(reasons.into_iter()))
         .next(format!(
             "{}\na machine that is gone for good: quorate node remove NAME --dead",
-            again(&view.record)
+            next_step(&view.record)
         ))
 }
 
@@ -110,7 +110,7 @@ fn cancelled(view: &View, after: &ClusterRecord, who: &str) -> Problem {
 }
 
 /// How the operator goes on after an operation that failed.
-fn again(record: &ClusterRecord) -> String {
+fn next_step(record: &ClusterRecord) -> String {
     match conflict_after(record) {
         Some(problem) => format!("correct what is named, then: {}", problem.next),
         None => "correct what is named, then apply the file again; finished steps are not repeated"

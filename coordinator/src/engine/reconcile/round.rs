@@ -55,7 +55,7 @@ impl Reconciler {
         for _ in 0..ROUNDS_AT_ONCE {
             let cx = &mut self.cx;
             let begun = Instant::now();
-            let view = cx.look()?;
+            let view = cx.observe()?;
             self.busy += begun.elapsed();
             let Some(mut view) = view else {
                 return Ok(());
@@ -66,7 +66,7 @@ impl Reconciler {
                 continue;
             }
             cx.pacer.set_pace(&cx.shared, &view);
-            failures::give_up_lost(cx, &mut view).await?;
+            failures::expire_lost_orders(cx, &mut view).await?;
             let begun = Instant::now();
             let round = (cx.shared.decide)(&view.facts, &view.intent, view.now);
             self.busy += begun.elapsed();
@@ -89,7 +89,7 @@ impl Reconciler {
             changed |= membership::carry_out(&mut self.cx, view, &round.membership).await?;
         }
         let allowed = |step: &&SideStep| {
-            view.begins()
+            view.may_start_steps()
                 || (step.is_allowed_at_rest(view.intent.distribution) && !is_cancelled(view, step))
         };
         let at_rest = round.dead.asks.iter().filter(|_| view.operation.is_none());
@@ -160,17 +160,11 @@ async fn record_observations(cx: &mut Context, view: &View) -> Result<bool, Prob
 /// Without an operation a change under way is brought to its end, and what is left over is removed; nothing new begins. Of a cancelled one
 /// nothing begins at all: what it was to remove may look like something left over.
 fn allowed_membership(view: &View, membership: &Membership) -> bool {
-    match membership {
-        Membership::Begin(change, _) => {
-            let leftover = [ChangeKind::DropGhost, ChangeKind::DropStray];
-            view.begins() || (view.operation.is_none() && leftover.contains(&change.kind))
-        }
-        Membership::Continue(_)
-        | Membership::Complete(_)
-        | Membership::Abandon(_)
-        | Membership::Release(_) => true,
-        Membership::Settled | Membership::Underway(..) | Membership::Wait(_) => true,
-    }
+    let Membership::Begin(change, _) = membership else {
+        return true;
+    };
+    let leftover = [ChangeKind::DropGhost, ChangeKind::DropStray];
+    view.may_start_steps() || (view.operation.is_none() && leftover.contains(&change.kind))
 }
 
 /// The node stays that was to leave, and what goes on at rest goes on for all others.

@@ -25,7 +25,7 @@ impl LoopEvent {
         }
     }
 
-    pub fn looks_at_orders(&self) -> bool {
+    pub fn needs_recorded_results(&self) -> bool {
         match self {
             LoopEvent::Connected(..) => true,
             LoopEvent::Wake

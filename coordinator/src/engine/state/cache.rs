@@ -35,17 +35,17 @@ impl ClusterCache {
             lock(&self.0).remove(cluster);
             return Ok(None);
         };
-        Ok(Some(self.know(entry.value, entry.revision)))
+        Ok(Some(self.insert(entry.value, entry.revision)))
     }
 
     /// What was just written need not be decoded.
-    pub fn know(&self, record: ClusterRecord, stored: Revision) -> CachedCluster {
-        let wish = CachedCluster {
+    pub fn insert(&self, record: ClusterRecord, stored: Revision) -> CachedCluster {
+        let cached = CachedCluster {
             stored,
             intent: Arc::new(desired::intent(&record)),
             record: Arc::new(record),
         };
-        lock(&self.0).insert(wish.record.name.clone(), wish.clone());
-        wish
+        lock(&self.0).insert(cached.record.name.clone(), cached.clone());
+        cached
     }
 }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub fn intent(record: &ClusterRecord) -> Intent {
     let spec = &record.spec;
     let kubeadm = spec.is_kubeadm();
-    let mut alike = Alike {
+    let mut alike = SharedInputs {
         cluster: to_raw_value(&spec.cluster).unwrap_or_default(),
         installs: BTreeMap::new(),
     };
@@ -74,13 +74,13 @@ pub fn endpoint(address: &Address) -> Endpoint {
 }
 
 /// What is the same for thousands of nodes, and most of what their digests are made of.
-struct Alike {
+struct SharedInputs {
     cluster: Box<RawValue>,
     /// By the roles.
     installs: BTreeMap<(bool, bool, bool), Digest>,
 }
 
-fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut Alike) -> NodeIntent {
+fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut SharedInputs) -> NodeIntent {
     let (spec, config) = (&record.spec, &node.config);
     let balancer = config.load_balancer;
     let listens = balancer.then_some((spec.stats_port, &spec.frontends));

@@ -66,13 +66,13 @@ impl NodeIndex {
 
     /// One that cannot be read, or was deleted just now, is tried again after the next write.
     fn learn(&mut self, store: &Store, cache: &ClusterCache, name: String) {
-        let Ok(Some(wish)) = cache.get(store, &name) else {
+        let Ok(Some(cached)) = cache.get(store, &name) else {
             return;
         };
-        let nodes = of(&wish.record);
+        let nodes = of(&cached.record);
         let names = nodes.keys().cloned().collect();
         Arc::make_mut(&mut self.homes).extend(nodes);
-        self.clusters.insert(name, (wish.stored, names));
+        self.clusters.insert(name, (cached.stored, names));
     }
 }
 

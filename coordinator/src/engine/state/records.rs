@@ -5,7 +5,9 @@ use super::in_effect::InEffect;
 use super::kind::OperationKind;
 use crate::spec::Spec;
 use quorate_planner::model::{ActiveOperation, Change, OutOfService, StepKind, Trouble};
-use quorate_proto::v1::{Finding, Measured, OperationInfo, Order, PendingSettings, Problem};
+use quorate_proto::v1::{
+    Finding, Measured, OperationInfo, Order, PendingSettings, Problem, Severity,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -244,18 +246,16 @@ pub struct FindingsRecord {
 
 impl FindingsRecord {
     pub fn fatal(&self) -> Vec<String> {
-        self.findings
-            .iter()
-            .filter(|f| f.severity() == quorate_proto::v1::Severity::Fatal)
-            .map(|f| {
-                let what = f
-                    .problem
-                    .as_ref()
-                    .map(|p| p.what.clone())
-                    .unwrap_or_default();
-                format!("{}: {what}", f.name)
-            })
-            .collect()
+        let findings = self.findings.iter();
+        let fatal = findings.filter(|it| it.severity() == Severity::Fatal);
+        let line = |it: &Finding| {
+            format!(
+                "{}: {}",
+                it.name,
+                it.problem.as_ref().map_or("", |it| &it.what)
+            )
+        };
+        fatal.map(line).collect()
     }
 }
 

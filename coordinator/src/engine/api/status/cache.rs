@@ -13,9 +13,9 @@ const KEPT_MS: u64 = 100;
 const KEPT: usize = 16;
 
 #[derive(Default)]
-pub struct StatusCache(Mutex<VecDeque<Made>>);
+pub struct StatusCache(Mutex<VecDeque<Entry>>);
 
-struct Made {
+struct Entry {
     revision: Revision,
     at_ms: u64,
     status: Arc<Parts>,
@@ -37,7 +37,7 @@ impl StatusCache {
         let nodes = std::mem::take(&mut status.nodes);
         let status = Arc::new((status, nodes));
         let mut all = lock(&self.0);
-        all.push_front(Made {
+        all.push_front(Entry {
             revision,
             at_ms,
             status: Arc::clone(&status),

@@ -39,14 +39,8 @@ pub fn all(
                 "etcd"
             };
             let version = agents.get(&name.0).and_then(|agent| {
-                agent
-                    .report
-                    .as_ref()?
-                    .host
-                    .as_ref()?
-                    .versions
-                    .get(component)
-                    .cloned()
+                let host = agent.report.as_ref()?.host.as_ref()?;
+                host.versions.get(component).cloned()
             });
             ClusterNodeStatus {
                 name: name.0.clone(),

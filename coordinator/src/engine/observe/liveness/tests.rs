@@ -175,7 +175,7 @@ async fn a_node_that_stops_its_own_pods_is_taken_out_after_that() {
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     assert_eq!(record.isolation.armed.len(), NODES.len(), "{record:?}");
     assert_eq!(record.isolation.fence_ms, 12_000);
-    let told = isolation::told(&record).expect("told");
+    let told = isolation::terms(&record).expect("told");
     let members: Vec<String> = record
         .spec
         .members()

@@ -33,7 +33,9 @@ pub async fn begin(
     }
     let revision = entry.as_ref().map_or(0, |e| e.value.revision);
     if proposal.unchanged {
-        let under_way = entry.as_ref().map(|e| admission.shared.goes_on(&e.value));
+        let under_way = entry
+            .as_ref()
+            .map(|e| admission.shared.running_operation(&e.value));
         if let Some(operation) = under_way.transpose()?.flatten() {
             return Ok(admission::running(operation));
         }

@@ -38,12 +38,12 @@ pub async fn begin(
     let proposal = consider_with_pods(admission, request).await?;
     ensure_none(proposal.refusals)?;
     let known = Some(proposal.entry.revision);
-    let mut wish = proposal.entry.value;
-    wish.active.set(ActiveOperation::Drill(proposal.drill));
+    let mut updated = proposal.entry.value;
+    updated.active.set(ActiveOperation::Drill(proposal.drill));
     let kind = OperationKind::Drill;
     // Nobody joins or leaves in between.
-    let transaction = Transaction::new().absent(Key::slot(&wish.name));
-    admission.begin(kind, wish, known, transaction).await
+    let transaction = Transaction::new().absent(Key::slot(&updated.name));
+    admission.begin(kind, updated, known, transaction).await
 }
 
 /// Of pods only a control plane knows what speaks against it.
@@ -81,7 +81,7 @@ fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     let first = || intent.members().next().map(|it| it.name.clone());
     let observer = observer
         .or_else(first)
-        .ok_or_else(|| wrong("the cluster has no members"))?;
+        .ok_or_else(|| invalid("the cluster has no members"))?;
     let drill = Drill {
         part,
         node: node.unwrap_or_else(|| observer.clone()),
@@ -119,7 +119,7 @@ fn part(request: &DrillRequest) -> Result<Part, Problem> {
         DrillPart::LoadBalancer => Ok(Part::LoadBalancer),
         DrillPart::Node => Ok(Part::Node),
         DrillPart::Pod => Ok(Part::Pod),
-        DrillPart::Unspecified => Err(wrong("it does not say what the drill is about")),
+        DrillPart::Unspecified => Err(invalid("it does not say what the drill is about")),
     }
 }
 
@@ -127,7 +127,7 @@ fn seconds(request: &DrillRequest, part: Part) -> Result<u32, Problem> {
     let fits = part == Part::Pod || SECONDS.contains(&request.seconds);
     fits.then_some(request.seconds).ok_or_else(|| {
         let (least, most) = (SECONDS.start(), SECONDS.end());
-        wrong(format!("a drill takes {least} to {most} seconds"))
+        invalid(format!("a drill takes {least} to {most} seconds"))
     })
 }
 
@@ -148,7 +148,7 @@ fn subject(
         Part::Pod => return pod(request, intent).map(|()| None),
     };
     if part == Part::LoadBalancer && intent.balancing != Balancing::Managed {
-        return Err(wrong(format!(
+        return Err(invalid(format!(
             "{cluster} has no load balancer of quorate's"
         )));
     }
@@ -173,7 +173,7 @@ fn subject(
 
 fn pod(request: &DrillRequest, intent: &Intent) -> Result<(), Problem> {
     if intent.distribution != Distribution::Kubeadm {
-        return Err(wrong("an etcd cluster of its own has no pods"));
+        return Err(invalid("an etcd cluster of its own has no pods"));
     }
     let plain = |text: &str| {
         let word = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-.".contains(&it);
@@ -181,11 +181,11 @@ fn pod(request: &DrillRequest, intent: &Intent) -> Result<(), Problem> {
     };
     match request.subject.split_once('/') {
         Some((namespace, name)) if plain(namespace) && plain(name) => Ok(()),
-        Some(_) | None => Err(wrong("name the pod as NAMESPACE/POD")),
+        Some(_) | None => Err(invalid("name the pod as NAMESPACE/POD")),
     }
 }
 
-fn wrong(what: impl Into<String>) -> Problem {
+fn invalid(what: impl Into<String>) -> Problem {
     Problem::new("invalid-drill", what).next("man 7 quorate-drill")
 }
 

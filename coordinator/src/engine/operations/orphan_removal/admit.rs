@@ -12,7 +12,7 @@ use quorate_proto::v1::{ApplyResponse, Problem, RemovalRequest};
 
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
-    pub wish: ClusterRecord,
+    pub updated: ClusterRecord,
     pub seen: Observation,
     pub refusals: Vec<Problem>,
 }
@@ -26,31 +26,31 @@ pub async fn begin(
     let kind = OperationKind::MemberRemove;
     let known = Some(proposal.entry.revision);
     admission
-        .begin(kind, proposal.wish, known, Transaction::new())
+        .begin(kind, proposal.updated, known, Transaction::new())
         .await
 }
 
 pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
     let entry = admission.idle(&request.cluster)?;
 
-    let mut wish = entry.value.clone();
-    let mut seen = Observation::of(admission.shared, &wish)?;
+    let mut updated = entry.value.clone();
+    let mut seen = Observation::of(admission.shared, &updated)?;
     let members = match &seen.facts.etcd.list {
         MemberList::Known(members) => members,
-        MemberList::Unknown | MemberList::Conflict(_) => return Err(undecided(&wish)),
+        MemberList::Unknown | MemberList::Conflict(_) => return Err(undecided(&updated)),
     };
     let member = members.iter().find(|it| it.id == request.member);
-    let member = member.ok_or_else(|| no_member(&wish, request.member))?;
-    wish.active.set(ActiveOperation::OrphanRemoval(Stray {
+    let member = member.ok_or_else(|| no_member(&updated, request.member))?;
+    updated.active.set(ActiveOperation::OrphanRemoval(Stray {
         member: member.id,
         peer_url: member.peer_url.clone(),
     }));
-    seen.intent = desired::intent(&wish);
-    let refusals = refusals(&wish, &seen.intent, members, member);
+    seen.intent = desired::intent(&updated);
+    let refusals = refusals(&updated, &seen.intent, members, member);
     Ok(Proposal {
         refusals,
         entry,
-        wish,
+        updated,
         seen,
     })
 }

@@ -18,7 +18,7 @@ pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalR
         }
     };
     let mut answer = PlanRemovalResponse {
-        cluster: proposal.wish.name.clone(),
+        cluster: proposal.updated.name.clone(),
         node,
         member: request.member,
         revision: proposal.entry.value.revision,
@@ -26,7 +26,7 @@ pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalR
         ..PlanRemovalResponse::default()
     };
     if answer.refusals.is_empty() {
-        (answer.stages, answer.quorum) = plan::predict(&proposal.wish, &proposal.seen);
+        (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.seen);
     }
     answer
 }

@@ -121,7 +121,7 @@ async fn a_joiner_makes_way_for_its_removal_and_is_told_to_wait() {
     let (operation, _) = apply(&engine, text).await.expect("applied");
     let (to, mut told) = mpsc::channel(1);
     let watch = engine.shared.operation_events.watch(&operation, false);
-    tokio::spawn(watch.tell(OperationInfo::default(), to));
+    tokio::spawn(watch.stream_to(OperationInfo::default(), to));
     let joins = || {
         let slot = engine.shared.slot("c").expect("store");
         slot.is_some_and(|it| it.change.kind == ChangeKind::Join)

@@ -41,7 +41,7 @@ pub async fn begin(
     }
     let node = recovery.node.clone();
     let source = record.spec.node(&node.0);
-    let source = source.ok_or_else(|| others_than_members(&record.name, &node))?;
+    let source = source.ok_or_else(|| not_a_member(&record.name, &node))?;
     let slot = SlotRecord {
         change: Change {
             kind: ChangeKind::Recover,
@@ -64,17 +64,17 @@ pub async fn begin(
         transaction
             .put(key, &slot)
             .audit(admission.caller, "quorum-given-up", detail);
-    let mut wish = record;
+    let mut updated = record;
     // This replaces a removal, whose node is now a survivor like the others, or is gone.
-    wish.active.set(ActiveOperation::Recovery(recovery));
+    updated.active.set(ActiveOperation::Recovery(recovery));
     // No node may ever bootstrap the cluster again.
-    wish.formed = true;
+    updated.formed = true;
     let kind = OperationKind::Recover;
     let known = Some(proposal.entry.revision);
-    admission.begin(kind, wish, known, transaction).await
+    admission.begin(kind, updated, known, transaction).await
 }
 
-fn others_than_members(cluster: &str, node: &NodeName) -> Problem {
+fn not_a_member(cluster: &str, node: &NodeName) -> Problem {
     Problem::new(
         "not-found-node",
         format!("{node} is no member of {cluster}"),
@@ -92,7 +92,7 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
     let now = shared.now();
     let mut agents = shared.agents_of(record);
     // Sessions stand for half a minute when the power of their machines is gone.
-    pace::lose_silent(&mut agents, &intent, now);
+    pace::disconnect_silent(&mut agents, &intent, now);
     let facts = facts_from(shared, record, &intent, &agents, now)?;
     let without: BTreeSet<NodeName> = request.without.iter().cloned().map(NodeName).collect();
     if let Some(recovery) = resumed(record, request, &facts, &without) {
@@ -108,7 +108,7 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
             plan,
         });
     }
-    let mut refusals: Vec<Problem> = in_the_way(admission, record, &facts).into_iter().collect();
+    let mut refusals: Vec<Problem> = conflict(admission, record, &facts).into_iter().collect();
     let survey = precheck::survey(shared, record, &facts, &without);
     let wanted = Wanted {
         member: &request.from_member,
@@ -188,7 +188,7 @@ fn resumed(
 
 /// Whatever needs a quorum to go on is given up with it: a join, a removal, new certificates. A change of the endpoint is turned round
 /// first.
-fn in_the_way(admission: &Admission<'_>, record: &ClusterRecord, facts: &Facts) -> Option<Problem> {
+fn conflict(admission: &Admission<'_>, record: &ClusterRecord, facts: &Facts) -> Option<Problem> {
     let name = &record.name;
     let founding = facts.change.as_ref().map(|it| it.kind) == Some(ChangeKind::Found);
     if founding || record.founder.is_none() {

@@ -26,7 +26,7 @@ pub async fn record_lost_nodes(
     cx.write(view, &record, "recovery-node-gone").await?;
     for node in gone {
         let line = "was named with --without and no longer answers: it is taken out of the cluster and must never run again as it was";
-        cx.say(view, &node.0, line);
+        cx.log(view, &node.0, line);
     }
     Ok(Effect::Changed)
 }
@@ -40,7 +40,7 @@ pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Resul
             agents.revoke(who, &gone.0, &agent.node_id).await?;
         }
     }
-    let record = after(view.record.idle(), recovery);
+    let record = recovered_record(view.record.idle(), recovery);
     let mut transaction = view.update(&record).delete(Key::slot(&cx.cluster)).audit(
         who,
         "recovered",
@@ -56,11 +56,11 @@ pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Resul
     cx.commit(transaction).await?;
     // What failed before was of a cluster that is no more.
     cx.troubles.clear();
-    cx.say(view, &recovery.node.0, "is the only member; others join it");
+    cx.log(view, &recovery.node.0, "is the only member; others join it");
     Ok(Effect::Changed)
 }
 
-fn after(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRecord {
+fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRecord {
     let gone = |name: &String| recovery.gone.contains(&NodeName(name.clone()));
 
     record.revision += 1;

@@ -141,7 +141,7 @@ impl Survey<'_> {
         // Data that is bad is bad on all of them.
         let quorum = self.quorum().filter(|_| !back);
         let mut problems: Vec<Problem> = quorum.into_iter().collect();
-        problems.extend(self.word());
+        problems.extend(self.reachability());
         if problems.is_empty() {
             problems.extend(match back {
                 true => self.holder(wanted).into_iter().collect(),
@@ -225,7 +225,7 @@ impl Survey<'_> {
     }
 
     /// Every copy is looked at, or given up by the operator's word, which has to be so.
-    fn word(&self) -> Vec<Problem> {
+    fn reachability(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for named in self.without {
             if !self.members.iter().any(|it| it.name == named.0) {

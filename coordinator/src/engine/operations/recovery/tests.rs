@@ -159,8 +159,8 @@ async fn another_survivor_takes_the_place_of_one_that_dies() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     tokio::time::sleep(NOTICED).await;
-    let wish = request("n4", &["n1", "n2", "n3", "n5"]);
-    let begun = engine.recover(WHO, wish).await.expect("begun");
+    let updated = request("n4", &["n1", "n2", "n3", "n5"]);
+    let begun = engine.recover(WHO, updated).await.expect("begun");
     done(&engine, &begun.operation).await;
     whole(&world, &engine, &["n4"], "n4");
 }
@@ -233,10 +233,13 @@ async fn a_machine_named_as_lost_is_not_waited_for_once_it_falls_silent() {
         node.dies_at = Some("stop-serving");
     }
     power_off(&world, &["n3"]).await;
-    let wish = request("", &["n2", "n3"]);
-    let plan = engine.plan_recovery(WHO, wish.clone()).await.expect("plan");
+    let updated = request("", &["n2", "n3"]);
+    let plan = engine
+        .plan_recovery(WHO, updated.clone())
+        .await
+        .expect("plan");
     assert_eq!(plan.rejoin, ["n2"], "{plan:?}");
-    let begun = engine.recover(WHO, wish).await.expect("begun");
+    let begun = engine.recover(WHO, updated).await.expect("begun");
     done(&engine, &begun.operation).await;
     whole(&world, &engine, &["n1"], "n1");
     assert_eq!(world.state().revoked, ["n2", "n3"]);
@@ -314,14 +317,14 @@ async fn a_failed_recovery_is_gone_on_with_and_holds_all_else_up() {
     let (world, _store, engine) = formed(&THREE).await;
     power_off(&world, &["n2", "n3"]).await;
     world.state().refused.insert("recover-member");
-    let wish = request("", &["n2", "n3"]);
-    let begun = engine.recover(WHO, wish.clone()).await.expect("begun");
+    let updated = request("", &["n2", "n3"]);
+    let begun = engine.recover(WHO, updated.clone()).await.expect("begun");
     let record = end(&engine, &begun.operation).await;
     assert_eq!(record.state.word(), "failed");
     let busy = apply(&engine, file(&["n1"])).await.expect_err("busy");
     assert_eq!(busy.code, "refused-busy", "{busy}");
     world.state().refused.clear();
-    let again = engine.recover(WHO, wish).await.expect("begun");
+    let again = engine.recover(WHO, updated).await.expect("begun");
     assert_ne!(again.operation, begun.operation);
     done(&engine, &again.operation).await;
     whole(&world, &engine, &["n1"], "n1");
@@ -335,10 +338,13 @@ async fn a_kubernetes_cluster_is_recovered_alike() {
     let put = crate::store::Transaction::new().put(crate::store::Key::cluster("c"), &record);
     store.commit(put).await.expect("store");
     power_off(&world, &["n2", "n3"]).await;
-    let wish = request("", &["n2", "n3"]);
-    let plan = engine.plan_recovery(WHO, wish.clone()).await.expect("plan");
+    let updated = request("", &["n2", "n3"]);
+    let plan = engine
+        .plan_recovery(WHO, updated.clone())
+        .await
+        .expect("plan");
     assert!(plan.kubernetes && plan.refusals.is_empty(), "{plan:?}");
-    let begun = engine.recover(WHO, wish).await.expect("begun");
+    let begun = engine.recover(WHO, updated).await.expect("begun");
     done(&engine, &begun.operation).await;
     whole(&world, &engine, &["n1"], "n1");
 }

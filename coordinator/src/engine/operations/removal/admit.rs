@@ -16,7 +16,7 @@ use quorate_proto::v1::*;
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
     /// The record as it would be.
-    pub wish: ClusterRecord,
+    pub updated: ClusterRecord,
     pub leaving: Leaving,
     pub seen: Observation,
     pub refusals: Vec<Problem>,
@@ -32,7 +32,7 @@ pub async fn begin(
     let proposal = consider(admission, request)?;
     ensure_none(proposal.refusals)?;
     let present = &proposal.entry.value;
-    if let Some(operation) = admission.shared.goes_on(present)?
+    if let Some(operation) = admission.shared.running_operation(present)?
         && present.active.removal() == Some(&proposal.leaving)
     {
         return Ok(admission::running(operation));
@@ -43,7 +43,7 @@ pub async fn begin(
     };
     let known = Some(proposal.entry.revision);
     admission
-        .begin(kind, proposal.wish, known, Transaction::new())
+        .begin(kind, proposal.updated, known, Transaction::new())
         .await
 }
 
@@ -51,7 +51,7 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     let shared = admission.shared;
     let cluster = shared
         .cluster_of(&request.node)
-        .ok_or_else(|| no_part(&request.node))?;
+        .ok_or_else(|| unknown_node(&request.node))?;
     let entry = shared.cluster_entry(&cluster)?;
     let resumed = resumed(&entry.value, request);
     let (entry, leaving) = match resumed {
@@ -61,30 +61,34 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
             (entry, fresh(shared, request))
         }
     };
-    let mut wish = entry.value.clone();
+    let mut updated = entry.value.clone();
     // From here on only members hand on what makes this cluster.
-    wish.formed = true;
-    wish.active.set(ActiveOperation::Removal(leaving.clone()));
-    let node = wish.spec.node(&request.node).cloned();
-    let node = node.ok_or_else(|| no_part(&request.node))?;
+    updated.formed = true;
+    updated
+        .active
+        .set(ActiveOperation::Removal(leaving.clone()));
+    let node = updated.spec.node(&request.node).cloned();
+    let node = node.ok_or_else(|| unknown_node(&request.node))?;
     if entry.value.active.removal().is_none() {
-        place_successor(shared, &mut wish, &node, request)?;
+        place_successor(shared, &mut updated, &node, request)?;
     }
-    let intent = desired::intent(&wish);
+    let intent = desired::intent(&updated);
     let now = shared.now();
-    let mut agents = shared.agents_of(&wish);
+    let mut agents = shared.agents_of(&updated);
     if leaving.dead {
         // Some seconds of silence bear the operator out, while its session may stand for half a minute.
-        pace::lose_silent(&mut agents, &desired::intent(&entry.value), now);
+        pace::disconnect_silent(&mut agents, &desired::intent(&entry.value), now);
     }
-    let facts = facts_from(shared, &wish, &intent, &agents, now)?;
+    let facts = facts_from(shared, &updated, &intent, &agents, now)?;
     let leaving = match entry.value.active.removal() {
         None => settled(leaving, &facts, &intent),
         Some(_) => leaving,
     };
-    wish.active.set(ActiveOperation::Removal(leaving.clone()));
+    updated
+        .active
+        .set(ActiveOperation::Removal(leaving.clone()));
     let case = Case {
-        record: &wish,
+        record: &updated,
         intent: &intent,
         facts: &facts,
         leaving: &leaving,
@@ -97,14 +101,14 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     };
     Ok(Proposal {
         entry,
-        wish,
+        updated,
         leaving,
         seen: Observation { intent, facts, now },
         refusals,
     })
 }
 
-fn no_part(node: &str) -> Problem {
+fn unknown_node(node: &str) -> Problem {
     Problem::new("not-found-node", format!("no cluster has a node {node:?}"))
         .because("it never joined one, or has left already")
         .next("quorate nodes lists them; to shut out an agent: quorate node revoke NAME")

@@ -45,11 +45,11 @@ pub async fn advance(
     cx.troubles
         .retain(|trouble| trouble.subject != leaving.node);
     let mut record = without(view.record.idle(), leaving);
-    match may_be_remembered(view, leaving) {
+    match may_have_stale_labels(view, leaving) {
         true => record.remembered.insert(node.to_owned(), record.revision),
         false => record.remembered.remove(node),
     };
-    cx.say(view, node, "has left the cluster");
+    cx.log(view, node, "has left the cluster");
     if leaving.successor.is_some() {
         // Its place is to be taken; the operation goes on.
         cx.write(view, &record, "node-left").await?;
@@ -60,7 +60,7 @@ pub async fn advance(
 }
 
 /// As one that has got its labels.
-fn may_be_remembered(view: &View, leaving: &Leaving) -> bool {
+fn may_have_stale_labels(view: &View, leaving: &Leaving) -> bool {
     let mut others = view.intent.members().filter(|it| it.name != leaving.node);
     view.record.spec.is_kubeadm()
         && others.any(|member| {

@@ -34,7 +34,7 @@ fn planned(
     }
     let proposal = consider(admission, request)?;
     let mut answer = PlanRemovalResponse {
-        cluster: proposal.wish.name.clone(),
+        cluster: proposal.updated.name.clone(),
         node: request.node.clone(),
         successor: successor(&proposal.leaving),
         revision: proposal.entry.value.revision,
@@ -42,7 +42,7 @@ fn planned(
         ..PlanRemovalResponse::default()
     };
     if answer.refusals.is_empty() {
-        (answer.stages, answer.quorum) = plan::predict(&proposal.wish, &proposal.seen);
+        (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.seen);
         answer.warnings = warnings(admission.shared, &proposal, &answer.quorum);
     }
     Ok(answer)
@@ -54,9 +54,9 @@ fn successor(leaving: &Leaving) -> String {
 
 fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> Vec<String> {
     let mut warnings = Vec::new();
-    let (wish, leaving) = (&proposal.wish, &proposal.leaving);
+    let (updated, leaving) = (&proposal.updated, &proposal.leaving);
     let node = &leaving.node;
-    let config = wish.spec.node(&node.0).map(|it| it.config.clone());
+    let config = updated.spec.node(&node.0).map(|it| it.config.clone());
     let config = config.unwrap_or_default();
     if let (Some(first), Some(last)) = (effects.first(), effects.last())
         && config.member
@@ -67,7 +67,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
             first.voters, first.tolerance, last.voters, last.tolerance
         ));
     }
-    if leaving.without_storage && wish.spec.storage.is_some() {
+    if leaving.without_storage && updated.spec.storage.is_some() {
         warnings.push(format!(
             "storage is not asked whether it can do without {node}: what only {node} holds is lost"
         ));
@@ -83,20 +83,25 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
             lowest.voters
         ));
     }
-    let external = wish.spec.mode == Mode::External || wish.external;
+    let external = updated.spec.mode == Mode::External || updated.external;
     if external && config.member {
         warnings.push(format!(
             "the load balancer is not quorate's: take {node} ({}) out of it before you go on",
             config.address
         ));
     }
-    if wish.spec.mode == Mode::None && config.member {
+    if updated.spec.mode == Mode::None && config.member {
         warnings.push(format!(
             "there is no load balancer: clients that call {} itself have to be told another address",
             config.address
         ));
     }
-    for balancer in wish.spec.nodes.iter().filter(|it| it.config.load_balancer) {
+    for balancer in updated
+        .spec
+        .nodes
+        .iter()
+        .filter(|it| it.config.load_balancer)
+    {
         let name = NodeName(balancer.config.name.clone());
         if config.member && &name != node && !proposal.seen.facts.node(&name).connected {
             warnings.push(format!(
@@ -111,12 +116,12 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
             "{new} is not enrolled yet, and is waited for: quorate token create --node {new}"
         ));
     }
-    warnings.extend(even(wish, leaving));
+    warnings.extend(even(updated, leaving));
     warnings
 }
 
-fn even(wish: &ClusterRecord, leaving: &Leaving) -> Option<String> {
-    let names: BTreeSet<&str> = wish
+fn even(updated: &ClusterRecord, leaving: &Leaving) -> Option<String> {
+    let names: BTreeSet<&str> = updated
         .spec
         .members()
         .map(|it| it.config.name.as_str())

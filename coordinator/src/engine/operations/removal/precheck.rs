@@ -22,7 +22,7 @@ pub struct Case<'a> {
 
 pub fn refusals(case: &Case<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
-    problems.extend(word(case));
+    problems.extend(reachability(case));
     problems.extend(endpoint(case));
     problems.extend(balancer(case));
     problems.extend(quorum(case));
@@ -34,7 +34,7 @@ pub fn name<'a>(case: &'a Case<'_>) -> &'a str {
 }
 
 /// Whether what the operator says of the machine is so.
-fn word(case: &Case<'_>) -> Option<Problem> {
+fn reachability(case: &Case<'_>) -> Option<Problem> {
     let name = name(case);
     let node = case.intent.node(&case.leaving.node)?;
     match (presence(case.facts, node), case.leaving.dead) {

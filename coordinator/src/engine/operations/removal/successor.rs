@@ -12,7 +12,7 @@ use crate::store::{Entry, Kind, Prefix, Transaction};
 use quorate_proto::v1::{ApplyResponse, NodeConfig, PlanRemovalResponse, Problem, RemovalRequest};
 use std::net::IpAddr;
 
-pub struct Awaited {
+pub struct PendingSuccessor {
     entry: Entry<ClusterRecord>,
     seen: Observation,
 }
@@ -21,7 +21,7 @@ pub struct Awaited {
 pub fn awaited(
     admission: &Admission<'_>,
     request: &RemovalRequest,
-) -> Result<Option<Awaited>, Problem> {
+) -> Result<Option<PendingSuccessor>, Problem> {
     let shared = admission.shared;
     let gone = request.replace && shared.cluster_of(&request.node).is_none();
     let Some(cluster) = shared.cluster_of(&request.successor).filter(|_| gone) else {
@@ -47,7 +47,7 @@ pub fn awaited(
             .next(next));
     }
     let seen = Observation::of(shared, &entry.value)?;
-    Ok(Some(Awaited { entry, seen }))
+    Ok(Some(PendingSuccessor { entry, seen }))
 }
 
 /// By what it has reported last, however long ago.
@@ -59,7 +59,7 @@ fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
     })
 }
 
-impl Awaited {
+impl PendingSuccessor {
     pub fn plan(&self, request: &RemovalRequest) -> PlanRemovalResponse {
         let (record, old, new) = (&self.entry.value, &request.node, &request.successor);
         let (stages, quorum) = plan::predict(record, &self.seen);
@@ -90,7 +90,7 @@ impl Awaited {
 /// It takes the old one's roles, and its place in the file.
 pub fn place_successor(
     shared: &Shared,
-    wish: &mut ClusterRecord,
+    updated: &mut ClusterRecord,
     old: &SpecNode,
     request: &RemovalRequest,
 ) -> Result<(), Problem> {
@@ -105,15 +105,15 @@ pub fn place_successor(
         }
         return Ok(());
     }
-    if waits_already(shared, wish, old, request)? {
+    if is_pending_already(shared, updated, old, request)? {
         return Ok(());
     }
     let mut new = old.clone();
     new.config.name = named(&request.successor)?;
-    new.config.address = address(shared, wish, request)?;
-    let at = wish.spec.nodes.iter().position(|it| it == old);
-    wish.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
-    let mut taken = taken_nodes(shared, &wish.spec);
+    new.config.address = address(shared, updated, request)?;
+    let at = updated.spec.nodes.iter().position(|it| it == old);
+    updated.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
+    let mut taken = taken_nodes(shared, &updated.spec);
     match taken.is_empty() {
         true => Ok(()),
         false => Err(taken.remove(0)),
@@ -129,18 +129,18 @@ fn named(name: &str) -> Result<String, Problem> {
 }
 
 /// Whether an earlier try has put it into the wish, and it has not joined since.
-fn waits_already(
+fn is_pending_already(
     shared: &Shared,
-    wish: &ClusterRecord,
+    updated: &ClusterRecord,
     old: &SpecNode,
     request: &RemovalRequest,
 ) -> Result<bool, Problem> {
-    let Some(known) = wish.spec.node(&request.successor) else {
+    let Some(known) = updated.spec.node(&request.successor) else {
         return Ok(false);
     };
     let (new, old) = (&known.config, &old.config);
     let roles = |it: &NodeConfig| (it.member, it.worker, it.load_balancer);
-    let joined = has_joined(shared, wish, &new.name);
+    let joined = has_joined(shared, updated, &new.name);
     let moved = !request.address.is_empty() && request.address != new.address;
     if joined || moved || roles(new) != roles(old) {
         return Err(Problem::new(
@@ -158,7 +158,7 @@ fn waits_already(
 
 fn address(
     shared: &Shared,
-    wish: &ClusterRecord,
+    updated: &ClusterRecord,
     request: &RemovalRequest,
 ) -> Result<String, Problem> {
     let invalid = |what: String, next: &str| {
@@ -190,7 +190,7 @@ fn address(
         );
     }
     let ip = ip.to_string();
-    if let Some(other) = wish.spec.nodes.iter().find(|it| it.config.address == ip) {
+    if let Some(other) = updated.spec.nodes.iter().find(|it| it.config.address == ip) {
         return invalid(
             format!("{ip} is the address of {}", other.config.name),
             "a machine that comes back under the same address keeps its name: quorate node replace NAME",

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 /// The longest soak: beyond it somebody has mixed up units.
 const MAX_SOAK_SECONDS: u32 = 7 * 24 * 3600;
 
-pub fn is_there_already(
+pub fn is_current_endpoint(
     record: &ClusterRecord,
     request: &RotateEndpointRequest,
 ) -> Result<bool, Problem> {
@@ -77,7 +77,7 @@ pub async fn rotate(
     request: &RotateEndpointRequest,
 ) -> Result<ApplyResponse, Problem> {
     let record = admission.shared.cluster_entry(&request.cluster)?.value;
-    if is_there_already(&record, request)? {
+    if is_current_endpoint(&record, request)? {
         return Ok(admission::nothing_to_do());
     }
     let (entry, rotation) = wanted_rotation(admission, request)?;
@@ -86,7 +86,7 @@ pub async fn rotate(
     {
         return Ok(admission::running(operation.clone()));
     }
-    as_shown(&entry.value, request.expected_revision)?;
+    check_revision(&entry.value, request.expected_revision)?;
     ensure_none(precheck::refusals(admission.shared, &entry.value, &rotation).await?)?;
     begin(admission, OperationKind::EndpointRotate, entry, |record| {
         record.active.set(ActiveOperation::Rotation(rotation));
@@ -95,7 +95,7 @@ pub async fn rotate(
 }
 
 /// What the operator said yes to is what begins.
-fn as_shown(record: &ClusterRecord, expected: u64) -> Result<(), Problem> {
+fn check_revision(record: &ClusterRecord, expected: u64) -> Result<(), Problem> {
     if expected == 0 || expected == record.revision {
         return Ok(());
     }

@@ -22,7 +22,9 @@ pub async fn advance(
         };
     }
     match decision.advance {
-        Some(Advance::To(stage)) if view.begins() => enter(cx, view, rotation, stage).await?,
+        Some(Advance::To(stage)) if view.may_start_steps() => {
+            enter(cx, view, rotation, stage).await?
+        }
         Some(Advance::Complete) => {
             let mut record = view.record.idle();
             if !record.behind.is_empty() {
@@ -67,16 +69,16 @@ async fn enter(
     }
     cx.write(view, &record, &format!("endpoint-{}", stage.word()))
         .await?;
-    cx.say(view, "", &said(rotation, stage));
+    cx.log(view, "", &stage_message(rotation, stage));
     if stage == Stage::Drop
-        && let Some(farewell) = join_tokens::farewell(&record, &view.agents)
+        && let Some(farewell) = join_tokens::drop_warning(&record, &view.agents)
     {
-        cx.say(view, "", &farewell);
+        cx.log(view, "", &farewell);
     }
     Ok(())
 }
 
-fn said(rotation: &Rotation, stage: Stage) -> String {
+fn stage_message(rotation: &Rotation, stage: Stage) -> String {
     let target = &rotation.target;
     match stage {
         Stage::Accept => format!("certificates are to cover {target}"),

@@ -1,6 +1,6 @@
 //! The plan of a rotation, with its warnings.
 
-use super::admit::{is_there_already, wanted_rotation};
+use super::admit::{is_current_endpoint, wanted_rotation};
 use super::{precheck, validate};
 use crate::engine::observe::Observation;
 use crate::engine::observe::join_tokens::{self, NEW_LINE};
@@ -28,7 +28,7 @@ pub async fn plan(
         revision: record.revision,
         ..PlanRotationResponse::default()
     };
-    if is_there_already(&record, request)? {
+    if is_current_endpoint(&record, request)? {
         answer.nothing_to_do = true;
         return Ok(answer);
     }

@@ -47,15 +47,15 @@ pub async fn begin(
         saved.map_err(not_saved)?;
     }
     let (wanted, since) = (proposal.wanted, shared.now());
-    let wish = record.with(ActiveOperation::Shutdown(Shutdown { wanted, since }));
+    let updated = record.with(ActiveOperation::Shutdown(Shutdown { wanted, since }));
     let kind = match request.on {
         true => OperationKind::ClusterStart,
         false => OperationKind::ClusterStop,
     };
     // Nobody joins or leaves in between.
-    let transaction = Transaction::new().absent(Key::slot(&wish.name));
+    let transaction = Transaction::new().absent(Key::slot(&updated.name));
     let known = Some(proposal.entry.revision);
-    admission.begin(kind, wish, known, transaction).await
+    admission.begin(kind, updated, known, transaction).await
 }
 
 fn not_saved(problem: Problem) -> Problem {

@@ -21,12 +21,12 @@ pub async fn advance(
         (Wanted::Forgotten, _) => return forget(cx, view).await,
         (Wanted::Stopped, None) => return Ok(Effect::Unchanged),
         (Wanted::Stopped, Some(_)) => {
-            cx.say(view, "", "the cluster is stopped");
+            cx.log(view, "", "the cluster is stopped");
             completion::succeed(cx, view, ClusterRecord::clone(&view.record)).await?;
         }
         (Wanted::Running, operation) => {
             cx.troubles.clear();
-            cx.say(view, "", "the cluster runs again");
+            cx.log(view, "", "the cluster runs again");
             let record = view.record.idle();
             match operation {
                 Some(_) => completion::succeed(cx, view, record).await?,
@@ -55,7 +55,7 @@ async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
     cx.commit(transaction).await?;
     cx.pacer.release(&cx.shared, |_| true);
     if let Some(operation) = &ended {
-        cx.say(view, "", "the cluster is forgotten");
+        cx.log(view, "", "the cluster is forgotten");
         completion::report_end(cx, operation);
     }
     // Another one of this name may begin at any time.

@@ -62,21 +62,22 @@ pub async fn begin(
     }
     let proposal = consider(admission.shared, request)?;
     ensure_none(proposal.refusals)?;
-    let mut wish = proposal.entry.value;
-    wish.dirty = proposal.reset.into_iter().collect();
-    wish.active.retain(|it| {
+    let mut updated = proposal.entry.value;
+    updated.dirty = proposal.reset.into_iter().collect();
+    updated.active.retain(|it| {
         matches!(
             it,
             ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_) | ActiveOperation::Drill(_)
         )
     });
     let (wanted, since) = (Wanted::Forgotten, admission.shared.now());
-    wish.active
+    updated
+        .active
         .suspend_for(ActiveOperation::Shutdown(Shutdown { wanted, since }));
     let kind = OperationKind::ClusterForget;
-    let transaction = Transaction::new().delete(Key::slot(&wish.name));
+    let transaction = Transaction::new().delete(Key::slot(&updated.name));
     let known = Some(proposal.entry.revision);
-    admission.begin(kind, wish, known, transaction).await
+    admission.begin(kind, updated, known, transaction).await
 }
 
 fn consider(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem> {

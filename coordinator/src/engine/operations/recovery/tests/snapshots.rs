@@ -35,15 +35,18 @@ async fn a_cluster_goes_back_to_a_snapshot() {
     let alive = refused(&engine, back_to("S1", "", &["n2"])).await;
     assert_eq!(alive, ["refused-alive"]);
 
-    let wish = back_to("S1", "n3", &[]);
-    let plan = engine.plan_recovery(WHO, wish.clone()).await.expect("plan");
+    let updated = back_to("S1", "n3", &[]);
+    let plan = engine
+        .plan_recovery(WHO, updated.clone())
+        .await
+        .expect("plan");
     let id = plan.snapshot.expect("a snapshot").id;
     assert_eq!((id.as_str(), plan.last_revision), ("S1", 1_000));
     let told = plan.warnings.join("\n");
     assert!(told.contains("10 revisions, of 1000"), "{told}");
     assert!(told.contains("has its quorum"), "{told}");
-    let begun = engine.recover(WHO, wish.clone()).await.expect("begun");
-    let again = engine.recover(WHO, wish).await.expect("begun");
+    let begun = engine.recover(WHO, updated.clone()).await.expect("begun");
+    let again = engine.recover(WHO, updated).await.expect("begun");
     assert_eq!(begun.operation, again.operation);
     done(&engine, &begun.operation).await;
     whole(&world, &engine, &THREE, "n3");

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::observe::Observation;
-use crate::engine::observe::endpoint::behind_target;
+use crate::engine::observe::endpoint::servers_behind_target;
 use quorate_planner::model::{ActiveOperation, Address};
 
 /// A node that looked for the others there would find the address wrong.
@@ -29,7 +29,7 @@ async fn behind_a_members_own_address_is_that_member_alone() {
             host: host.into(),
             port: 2379,
         };
-        let found = behind_target(&facts, &intent);
+        let found = servers_behind_target(&facts, &intent);
         let found: Vec<&str> = found.iter().map(|it| it.name.as_str()).collect();
         assert_eq!(found, names, "{host} {external}");
     }
