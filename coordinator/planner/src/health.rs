@@ -8,7 +8,7 @@ use crate::model::{
     Distribution, Facts, Intent, Member, MemberList, NodeIntent, NodeName, Observed,
 };
 
-/// Whether this member answers clients; none if that is not known.
+/// Whether this control plane answers clients, or `None` if that is unknown.
 pub fn serves(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
     let member = facts.member(&node.peer_url)?;
     match intent.distribution {
@@ -22,7 +22,7 @@ pub fn is_usable(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     facts.node(&node.name).connected && serves(facts, intent, node) == Some(true)
 }
 
-/// A member through which the API can be used now.
+/// A control plane that can run API calls. One that is being removed is the last resort.
 pub fn api_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     api_member_where(facts, intent, |name| !intent.is_leaving(name))
         .or_else(|| api_member_where(facts, intent, |_| true))
@@ -34,7 +34,7 @@ pub fn api_member_where(
     intent: &Intent,
     eligible: impl Fn(&NodeName) -> bool,
 ) -> Option<NodeName> {
-    // Its API server may be ready, and lets no administrator in yet.
+    // The bootstrap node's API server may be ready before it authorizes administrators.
     if unfinished_bootstrap(facts, intent).is_some() {
         return None;
     }
@@ -44,7 +44,8 @@ pub fn api_member_where(
     Some(node.name.clone())
 }
 
-/// The agent of a healthy voter, the leader's first: its view is the newest. One that leaves is asked only where there is no other.
+/// A healthy voter with a connected agent. The leader is preferred, because its view is the most recent. A node that is being removed is
+/// the last resort.
 pub fn etcd_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     healthy_member(facts, |name| !intent.is_leaving(name))
         .or_else(|| healthy_member(facts, |_| true))
@@ -66,8 +67,8 @@ fn healthy_member(facts: &Facts, may: impl Fn(&NodeName) -> bool) -> Option<Node
     leader.or(candidates.first()).map(|(_, name)| name.clone())
 }
 
-/// The only voter, while Kubernetes' first objects may be missing: nobody else would make them. Until then others may learn, and
-/// get no vote.
+/// The only voter, if it has yet to create Kubernetes' initial objects, which no other node would create. Until then others may join as
+/// learners but are not promoted.
 pub fn unfinished_bootstrap(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let mut voters = facts.members().iter().filter(|it| !it.learner);
     let (Distribution::Kubeadm, Some(only), None) =
@@ -88,7 +89,7 @@ pub fn installed(facts: &Facts, node: &NodeIntent) -> bool {
         .is_some_and(|m| m.install == node.wants.install)
 }
 
-/// Whether the node is part of the cluster already; such a node is neither examined nor installed anew.
+/// Whether the node is part of the cluster. Such a node gets no more preflight checks and is not reinstalled.
 pub fn joined(facts: &Facts, node: &NodeIntent) -> bool {
     let known = facts.node(&node.name);
     let Some(marks) = known.marks.known() else {
@@ -107,21 +108,21 @@ pub fn joined(facts: &Facts, node: &NodeIntent) -> bool {
     (!node.member || as_member) && (!node.worker || as_worker) && (!node.balancer || as_balancer)
 }
 
-/// Whether nobody can connect to this member any more, as its certificates have ended. Two have to say so: the ends by our clock, which
-/// may be wrong, and the member's own agent, which gets no answer.
+/// Whether this control plane is unusable because its certificates have expired. The coordinator's clock may be wrong, so the node must
+/// also fail to serve.
 pub fn has_expired_certificates(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     facts.node(&node.name).ended.is(&true) && serves(facts, intent, node) != Some(true)
 }
 
-/// The machine that leaves, as far as it matters to its removal.
+/// The state of a node that is being removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// Part of the cluster, and its agent answers.
+    /// Its agent is connected, and it holds a part of the cluster.
     Here,
-    /// Its agent answers, and nothing of the cluster is on it: it was reset, or is another machine.
+    /// Its agent is connected, and it holds nothing of the cluster: it was reset, or is a new machine.
     Clean,
     Away,
-    /// Its agent answers, but what is on it was not told yet.
+    /// Its agent is connected but has not reported yet.
     Unknown,
 }
 

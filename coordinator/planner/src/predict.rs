@@ -1,5 +1,4 @@
-//! Unrolls rounds on predicted facts: each step is assumed to succeed, and its effect is written into a copy. This is the plan that
-//! people are shown, made by the same rules that later act.
+//! Predicts a plan by running the real planner on a copy of the facts, assuming that every step succeeds.
 
 mod effects;
 
@@ -16,23 +15,23 @@ use effects::{apply_membership, apply_side};
 pub struct Stage {
     pub side: Vec<SideStep>,
     pub membership: Option<MembershipStep>,
-    /// Voters after this stage, if it changed them.
+    /// The number of voters after this stage, if it changes.
     pub voters: Option<usize>,
 }
 
-/// A plan of more stages than this would be a loop: every node passes through about ten.
+/// A longer plan would be a loop, since a node takes about ten stages.
 fn most_stages(intent: &Intent) -> usize {
     20 + 12 * intent.nodes.len()
 }
 
-/// The stages until the cluster is settled, or as far as it gets.
+/// The stages until the cluster is settled, or until no more progress is possible.
 pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     let (mut facts, mut intent) = (facts.clone(), intent.clone());
     let mut now = now;
     let mut stages = Vec::new();
     stay_away(&mut facts);
     for _ in 0..most_stages(&intent) {
-        // Whoever leaves is given the time it needs to be forgotten by its clients.
+        // Assume that the connections to a removed node have ended.
         facts.out_since = intent.removal().map(|_| Time(0));
         let round = round::next(&facts, &intent, now);
         if round.outcome == Outcome::Settled {
@@ -56,7 +55,7 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
         let after = facts.voters();
         let quiet = step.is_none() && round.side.is_empty();
         if quiet && slot == facts.change.is_some() {
-            break; // waits for something that no step of ours brings about
+            break; // no step can end this wait
         }
         if !quiet {
             let voters = (after != before).then_some(after);
@@ -70,14 +69,14 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     stages
 }
 
-/// Whoever is not here is foretold not to come: what waits for that would end the plan.
+/// Assumes that disconnected nodes stay unreachable. Waiting for them to reconnect would end the plan.
 fn stay_away(facts: &mut Facts) {
     for node in facts.nodes.values_mut().filter(|node| !node.connected) {
         node.heard = Time(0);
     }
 }
 
-/// What the record would say of the node that leaves.
+/// Records a step of the removal, as the engine would.
 fn note(intent: &mut Intent, step: &SideStep) {
     let Some(ActiveOperation::Removal(leaving)) = &mut intent.operation else {
         return;
@@ -90,7 +89,7 @@ fn note(intent: &mut Intent, step: &SideStep) {
     leaving.deleted |= matches!(step, SideStep::DeleteNode { .. });
 }
 
-/// It is gone; one of the same name would have to enrol first.
+/// Completes the removal, as the engine would.
 fn depart(facts: &mut Facts, intent: &mut Intent) {
     let Some(ActiveOperation::Removal(leaving)) = intent.operation.take() else {
         return;
@@ -100,7 +99,7 @@ fn depart(facts: &mut Facts, intent: &mut Intent) {
         intent.nodes.retain(|node| node.name != leaving.node);
         facts.nodes.remove(&leaving.node);
     } else if leaving.reset || !connected {
-        // Foretold as if the machine came: that is what the operator waits for.
+        // Assume that the replacement enrolls, since the operator is waiting for that.
         let machine = NodeFacts {
             enrolled: true,
             connected: true,
@@ -117,7 +116,7 @@ pub fn effect(voters: usize) -> (usize, i64) {
     (quorum::quorum(voters), quorum::tolerance(voters, voters))
 }
 
-/// The stages of a rotation to its end, or as far as it gets without somebody who is away now. Load balancers are assumed to follow.
+/// The stages of a rotation, until it completes or has to wait for an unreachable node. Load balancers are assumed to keep up.
 pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     let (mut facts, mut intent) = (facts.clone(), intent.clone());
     let mut stages = Vec::new();

@@ -1,4 +1,4 @@
-//! How far each node is, in one word and one line, for people.
+//! The phase and the status line that are displayed for each node.
 
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::health;
@@ -15,9 +15,9 @@ pub use crate::model::Phase; // TEMP
 pub struct Progress {
     pub phase: Phase,
     pub detail: String,
-    /// Waiting ends by itself if the world gets better (a node comes back, etcd heals, a pause ends).
+    /// The wait can end without the operator, for example when a node returns, etcd heals or a backoff ends.
     pub may_pass: bool,
-    /// Nothing is at work on the node: often just the moment between one step's end and the next one's beginning.
+    /// No step is running on the node. This is often just the moment between two steps.
     pub idle: bool,
 }
 
@@ -102,7 +102,7 @@ fn member(facts: &Facts, node: &NodeIntent, membership: &Membership) -> Progress
     })
 }
 
-/// Of the node whose membership changes, when no step of it is at work.
+/// The status of the node that holds the membership lock, while no step is running.
 fn between_steps(kind: ChangeKind) -> &'static str {
     match kind {
         ChangeKind::Found => "forms the cluster",

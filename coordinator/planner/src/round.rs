@@ -109,7 +109,7 @@ fn convergence(
     if work.any(|kind| !kind.properties().background) {
         return Outcome::Working;
     }
-    // All others wait for it, whether it holds the slot or a learner does.
+    // Every other node waits for the bootstrap node, whether that or a learner holds the lock.
     let founder =
         bootstrap::lock_holder(facts).or_else(|| health::unfinished_bootstrap(facts, intent));
     if let Some(founder) = founder.filter(|it| facts.failed(it).is_some()) {
@@ -131,7 +131,7 @@ fn convergence(
     let others_rest = progress
         .values()
         .all(|it| matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it));
-    // Also while it is not known whether all members serve, without which none begins to prove.
+    // This is also false while the probes cannot start, because a control plane is not known to serve.
     let proven = controllers::balancer::unproven(facts, intent)
         .next()
         .is_none();

@@ -1,21 +1,22 @@
-//! What must hold before a membership change begins. Every rule is asked; every answer against it is returned.
+//! The preconditions of membership changes and of taking a node down. Each check returns all of its blockers, not only the first.
 
 pub mod quorum;
 pub mod storage;
 
 use crate::model::{Facts, Member, MemberHealth, NodeIntent, Time, WaitingOn};
 
-/// etcd refuses to add a member unless all voters were connected for 5 s (its HealthInterval); we measure from our first
-/// observation of that, which is later than etcd's, so that the call is never refused.
+/// etcd refuses to add a member unless all voters have been connected for 5 s (its `HealthInterval`). The planner measures from its own
+/// first observation, which is later than etcd's, so the call is never refused.
 pub const STABLE_FOR_MS: u64 = 5_000;
-/// Entries a follower may be behind: consensus tools of the field use 250 to 1000; a busy cluster stays far below.
+/// How many entries a follower may lag. Comparable tools use 250 to 1000, and a busy cluster stays far below that.
 pub const MAX_LAG_ENTRIES: u64 = 1_000;
-/// etcd's own where nothing else is set, and what an agent that does not tell is taken to have.
+/// etcd's default quota, which is assumed if an agent reports none.
 pub const DEFAULT_DB_QUOTA: u64 = 2 * 1024 * 1024 * 1024;
-/// Of the quota: a joiner must receive all of the database, and an alarm blocks every change.
+/// The largest database that allows a join, in percent of the quota. A joiner must receive all of it, and a quota alarm blocks every
+/// change.
 pub const MAX_DB_PERCENT: u64 = 80;
 
-/// Everything that speaks against adding `joiner` now. Empty: safe.
+/// Every reason not to add `joiner` now.
 pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<WaitingOn> {
     let members = match facts.member_list() {
         Ok(members) => members,
@@ -48,8 +49,8 @@ pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<W
     against
 }
 
-/// Everything that speaks against removing the member `target` now. Empty: safe. A learner counts for no quorum. While the target
-/// serves, all others have to be well, as there is no hurry; one that does not may go while the others keep their quorum.
+/// Every reason not to remove `target` now. A learner can always be removed. A serving voter requires all others to be healthy, since
+/// there is no hurry. A failed one only requires that the others keep their quorum.
 pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<WaitingOn> {
     let members = match facts.member_list() {
         Ok(members) => members,
@@ -92,14 +93,14 @@ pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<Waitin
     against
 }
 
-/// Whatever is not as it should be with any of them.
+/// Every problem of the members, individually or as a group.
 pub fn problems(members: &[Member]) -> Vec<WaitingOn> {
     let mut unwell: Vec<WaitingOn> = members.iter().flat_map(Member::problems).collect();
     unwell.extend(disagreement(members));
     unwell
 }
 
-/// A voter that can decide with others now; an alarm does not keep it from that.
+/// Whether this is a voter that can take part in a quorum now. An alarm does not prevent that.
 pub fn able(member: &Member) -> bool {
     let health = member.health.known();
     !member.learner && member.started() && health.is_some_and(|h| h.serving && h.leader != 0)
@@ -110,18 +111,17 @@ pub fn able_others(members: &[Member], id: u64) -> usize {
     others.filter(|m| able(m)).count()
 }
 
-/// Whether the others decide without it while it is still on the list, so that it may end before it is removed.
+/// Whether the others have a quorum while `target` still counts as a voter, so that it can be stopped before it is removed.
 pub fn can_stop(members: &[Member], target: &Member) -> bool {
     let voters = members.iter().filter(|m| !m.learner).count();
     quorum::tolerance(voters, able_others(members, target.id)) >= 0
 }
 
-/// Voters that started, are observed, serve and raised no alarm.
 pub fn healthy_voters(members: &[Member]) -> usize {
     members.iter().filter(|m| m.is_healthy()).count()
 }
 
-/// That keeps nobody from serving, or from leaving.
+/// A nearly full database blocks joins, but the member still serves and can be removed.
 fn near_quota(member: &Member) -> Option<WaitingOn> {
     let health = member.health.known()?;
     let most = health.db_quota / 100 * MAX_DB_PERCENT;
@@ -132,7 +132,7 @@ fn near_quota(member: &Member) -> Option<WaitingOn> {
     })
 }
 
-/// One leader, one term, and nobody far behind.
+/// Requires one leader, one term, and no voter that lags far behind.
 fn disagreement(members: &[Member]) -> Vec<WaitingOn> {
     let known: Vec<(&Member, &MemberHealth)> = members
         .iter()

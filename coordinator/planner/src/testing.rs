@@ -86,7 +86,7 @@ pub fn fresh_node() -> NodeFacts {
     NodeFacts {
         enrolled: true,
         connected: true,
-        // Away as soon as it is not connected any more.
+        // The node counts as unreachable as soon as a test disconnects it.
         heard: Time(0),
         met: true,
         marks: Observed::Known(Marks::default()),
@@ -95,7 +95,7 @@ pub fn fresh_node() -> NodeFacts {
     }
 }
 
-/// As every node looks to a coordinator that was restarted just now, until its agent comes.
+/// A node whose agent has not yet reconnected to a coordinator that has just restarted.
 pub fn unheard_node() -> NodeFacts {
     NodeFacts {
         enrolled: true,
@@ -129,7 +129,7 @@ pub fn member_node(founder: bool) -> NodeFacts {
     node
 }
 
-/// A cluster of n healthy voters n1..., stable for long.
+/// A cluster of healthy voters that has long been stable.
 pub fn healthy(voters: usize) -> Facts {
     let mut facts = Facts {
         founder: Some(name("n1")),

@@ -1,4 +1,4 @@
-//! Whom a managed load balancer leads to.
+//! Keeps the backends of managed load balancers up to date, and verifies external ones.
 
 use crate::health::{joined, sans, serves};
 use crate::model::{Balancing, Facts, Intent, NodeIntent, NodeName, SideStep, StepKind, Time};
@@ -25,8 +25,8 @@ pub fn step(
     })
 }
 
-/// Whether this load balancer is left as it is: HAProxy does not run there, an order could not change that, and nobody is to come by it any
-/// more. It serves nobody who could be waited for, and to try again would only hold up that it goes.
+/// Whether this load balancer is no longer repaired: HAProxy is down, a repair has failed, and no client is meant to use it any more.
+/// Further attempts would only delay the removal or the rotation.
 pub fn is_abandoned(facts: &Facts, intent: &Intent, node: &NodeName) -> bool {
     let balancer = facts.node(node).balancer.known();
     let broken = balancer.is_some_and(|it| !it.running)
@@ -34,7 +34,7 @@ pub fn is_abandoned(facts: &Facts, intent: &Intent, node: &NodeName) -> bool {
     broken && (intent.is_leaving(node) || !may_lead_through(intent, node))
 }
 
-/// Members that serve, and those already there whose state is unknown: the load balancer's own health check deals with these.
+/// The control planes that serve, and the current backends that do not or may not. HAProxy's health checks deal with those.
 fn wanted_backends(
     facts: &Facts,
     intent: &Intent,
@@ -58,8 +58,8 @@ fn wanted_backends(
         .collect()
 }
 
-/// Clients that come by the endpoint would find a certificate without its name: the member was away when the endpoint moved. One that is
-/// back stays as it is while that is not known, as after every order on it, and after the coordinator's restart.
+/// Whether the control plane missed a rotation, so that its certificate lacks the endpoint's name. While that is unknown, as it is after
+/// each step on the node and after a coordinator restart, a node that has returned is neither added nor removed.
 fn misleads(
     facts: &Facts,
     intent: &Intent,
@@ -73,14 +73,14 @@ fn misleads(
     facts.behind.contains(&node.name) && !sans::complete(facts, intent, node).unwrap_or_else(stays)
 }
 
-/// Whether clients of the new address come through load balancers of ours. Where they do not, the last of these may be gone for good.
+/// Whether clients reach the rotation's target through managed load balancers. If they do not, all of those may be down.
 pub fn needs_balancer(intent: &Intent) -> bool {
     let rotation = intent.rotation();
     rotation.is_some_and(|it| !it.external && intent.member_at(&it.target.host).is_none())
 }
 
-/// Whether clients of the new address may come through this load balancer: one that is called by another machine's address has that alone, and
-/// any other name may lead to all of them.
+/// Whether clients may reach the rotation's target through this load balancer. The name or address of a load balancer leads only to that
+/// one; any other name may lead to all of them.
 fn may_lead_through(intent: &Intent, balancer: &NodeName) -> bool {
     let Some(rotation) = intent.rotation() else {
         return true;
@@ -91,7 +91,7 @@ fn may_lead_through(intent: &Intent, balancer: &NodeName) -> bool {
     needs_balancer(intent) && named.is_none_or(|node| &node.name == balancer)
 }
 
-/// Once all members serve: every one of them calls the others through the foreign load balancer.
+/// Once all control planes serve, each one probes the others through the external load balancer.
 pub fn verification(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     let all_serve = || {
         intent
@@ -108,7 +108,7 @@ pub fn verification(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
         .collect()
 }
 
-/// Members that have yet to call the others through the foreign load balancer.
+/// The control planes that have yet to probe the external load balancer.
 pub fn unproven<'a>(facts: &'a Facts, intent: &'a Intent) -> impl Iterator<Item = &'a NodeIntent> {
     let verify = facts.verify && intent.balancing == Balancing::External;
     let members = intent.members().filter(move |_| verify);

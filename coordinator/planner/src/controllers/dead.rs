@@ -1,10 +1,10 @@
-//! Nodes that have fallen silent: which of them are dead, and what is done about it. Off unless the cluster file says so.
+//! Detects dead nodes and applies the cluster file's `deadNodes` policy, which is off by default.
 //!
-//! Three witnesses that do not depend on each other have to say so for the configured time: its agent, its kubelet's lease as control
-//! planes read it, and its etcd member as the others see it. Unknown is no witness.
+//! A node is dead when three independent signals have been absent for the configured time: its agent, its kubelet's lease, and its etcd
+//! member's peer connections. An unknown signal does not count as absent.
 //!
-//! A partition of the coordinator looks like the death of many: nothing is done unless the silent ones are a minority, and enough
-//! healthy ones are left.
+//! A partitioned coordinator would see many nodes as dead. So nothing is done unless the silent nodes are a minority and enough healthy
+//! ones remain.
 
 #[cfg(test)]
 mod tests;
@@ -16,16 +16,16 @@ use crate::model::{
 };
 use crate::safety::{quorum, storage};
 
-/// Nodes that control planes look at for us at the same time: each costs three reads, twice a second.
+/// How many nodes the control planes watch at once. Each costs three reads, twice a second.
 pub const MAX_WATCHED: usize = 16;
 
-/// An agent that was not heard of for three heartbeats is looked at more closely: from then on its lease is timed, and what is later
-/// here is later for its pods.
+/// A node becomes a suspect after three missed heartbeats. Its lease is timed from then on, so any delay here delays the failover of its
+/// pods.
 pub const SUSPECT_MS: u64 = 3_000;
-/// A node that nobody can see stops its pods this much before it counts as dead: four seconds to end them, two for clocks that go
-/// differently and for the machine's other work.
+/// An isolated node starts to stop its pods this long before it counts as dead: four seconds to stop them, and two for clock drift and
+/// load.
 const FENCE_MARGIN_MS: u64 = 6_000;
-/// With `fence` a node has to be sure of its own silence first, which takes some tries.
+/// With `fence`, a node first needs several attempts to be sure that it is isolated.
 pub const AFTER_FENCED_MS: u64 = 18_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,15 +36,15 @@ pub enum State {
     OutOfService,
 }
 
-/// One round of looking after the dead.
+/// The controller's decision for one round.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Dead {
     pub steps: Vec<SideStep>,
     pub states: Vec<(NodeName, State)>,
     pub waits: Vec<WaitingOn>,
-    /// To be removed from the cluster, as an operator would.
+    /// A node to remove from the cluster, as `quorate node remove --dead` would.
     pub purge: Option<NodeName>,
-    /// Before that, while nothing is under way: a removal that waits for storage would be in the way of everything else.
+    /// The storage check for a purge. It runs at rest, because a removal that waits for storage would block every other operation.
     pub asks: Option<SideStep>,
 }
 
@@ -101,7 +101,7 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
         if let Some(node) = purged {
             dead.gives_up(facts, intent, &node.name, now);
         }
-        // One a round: what is left is counted anew after each.
+        // Taint one node per round, so that the healthy nodes are counted again after each.
         for node in lost {
             if dead.steps.is_empty() {
                 dead.add(facts, intent, now, node, |node, via| SideStep::TaintNode {
@@ -115,7 +115,7 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
     dead
 }
 
-/// By the coordinator's own observation only: after its restart the time begins anew.
+/// Only silence that this coordinator has observed counts, so a restart resets the timer.
 fn is_purged(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> bool {
     let policy = &intent.dead_nodes;
     let silent = facts.node(&node.name).life.silent_since.known();
@@ -157,7 +157,7 @@ impl Dead {
     }
 }
 
-/// A control plane through which the API can be used, and that is no suspect itself.
+/// A control plane that can run API calls and is not a suspect itself.
 fn via(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<NodeName> {
     let can = |it: &&NodeIntent| {
         it.name != node.name && is_heard(facts, it) && health::is_usable(facts, intent, it)
@@ -165,7 +165,7 @@ fn via(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<NodeName> {
     intent.members().find(can).map(|it| it.name.clone())
 }
 
-/// Whom control planes are to look at: who has fallen silent, and who was declared out of service.
+/// The nodes whose leases the control planes should watch: those that are silent or out of service.
 pub fn watched(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
     if intent.distribution != Distribution::Kubeadm || intent.shutdown().is_some() {
         return Vec::new();
@@ -180,12 +180,12 @@ pub fn watched(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
         .collect()
 }
 
-/// Whether anything is done about nodes that die.
+/// Whether a policy for dead nodes is in effect.
 pub fn acts(intent: &Intent) -> bool {
     intent.distribution == Distribution::Kubeadm && intent.dead_nodes.policy != Policy::Off
 }
 
-/// After how long without contact a node stops its own pods, where it has to.
+/// How long a node may be isolated before it stops its own pods, if the policy requires fencing.
 pub fn fence_ms(intent: &Intent) -> Option<u64> {
     let fences = match intent.dead_nodes.policy {
         Policy::Off | Policy::Taint => false,
@@ -199,7 +199,7 @@ fn of_kubernetes(intent: &Intent) -> impl Iterator<Item = &NodeIntent> {
     intent.nodes.iter().filter(|it| it.runs_workloads())
 }
 
-/// It has joined, answers, and has not said that it stops its pods by itself.
+/// Whether the node has joined and is connected, but has not confirmed that it will fence itself.
 fn is_unarmed(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     let known = facts.node(&node.name);
     let joined = known.marks.known();
@@ -207,13 +207,13 @@ fn is_unarmed(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     fence_ms(intent).is_some() && joined && known.connected && !facts.armed.contains(&node.name)
 }
 
-/// Of a node that is not enrolled nothing is expected.
+/// A node that is not enrolled does not count as silent.
 fn is_silent(facts: &Facts, node: &NodeIntent) -> bool {
     let silent = facts.node(&node.name).life.silent_since.known();
     silent.is_some_and(Option::is_some)
 }
 
-/// Everything that speaks against taking a node for dead; the same rules for a control plane and a worker.
+/// Every reason not to consider the node dead. The rules are the same for control planes and workers.
 pub fn against(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
     let after = intent.dead_nodes.after_ms;
     let mut reasons = Vec::new();
@@ -236,7 +236,7 @@ pub fn against(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> 
         }
     }
     match fence_ms(intent) {
-        // Its pods may run on, and its agent has not been asked.
+        // Without fencing its pods may still run, so wait until its agent has had time to reconnect.
         None => {
             remaining_ms = facts
                 .node(&node.name)
@@ -255,11 +255,11 @@ pub fn against(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> 
     reasons
 }
 
-/// Since when a witness has seen nothing of a node.
+/// Since when a signal has been absent.
 enum Since {
     Lives,
     Time(Time),
-    /// There is nothing that it could see.
+    /// The signal does not apply to this node.
     Always,
 }
 
@@ -284,7 +284,7 @@ fn kubelet(facts: &Facts, node: &NodeIntent) -> Observed<Since> {
             }),
             Some(_),
         ) => Observed::Known(Since::Time(*unchanged_since)),
-        // No lease, or no Node: it is not in the cluster yet, or cannot be seen.
+        // Without a lease or a Node object, the node has not joined yet or cannot be observed.
         (Some(_) | None, Some(_) | None) => Observed::Unknown,
     }
 }
@@ -302,7 +302,7 @@ fn etcd(facts: &Facts, node: &NodeIntent) -> Observed<Since> {
     }
 }
 
-/// What keeps everything from being done, whichever node is dead.
+/// The cluster-wide reasons not to act on any dead node.
 fn guards(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     let mut reasons = Vec::new();
     let nodes = of_kubernetes(intent).count();
@@ -360,7 +360,7 @@ enum Return {
     Back,
 }
 
-/// It is back when its agent answers, its kubelet has renewed its lease since, and what it had run has ended.
+/// A node has returned once its agent is connected, its kubelet has renewed its lease, and its old pods have terminated.
 fn return_of(facts: &Facts, node: &NodeIntent, out: &OutOfService) -> Return {
     let life = &facts.node(&node.name).life;
     let renewed = life
@@ -373,7 +373,7 @@ fn return_of(facts: &Facts, node: &NodeIntent, out: &OutOfService) -> Return {
     if !renewed || !object.ready {
         return Return::Away;
     }
-    // It would run a pod again that is about to be deleted by force, and so to run elsewhere.
+    // The node could restart a pod that is about to be force-deleted and rescheduled elsewhere.
     let mut orders = facts.running.of(&node.name.0);
     let frees = |it: &&Running| it.kind == StepKind::TaintNode && it.subject == node.name;
     if let Some(order) = orders.find(frees) {

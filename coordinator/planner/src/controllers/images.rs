@@ -1,4 +1,4 @@
-//! Brings a node that is installed already up to date with the image archives.
+//! Imports changed image archives on nodes that are already installed.
 
 use crate::health::{installed, joined};
 use crate::model::{
@@ -23,7 +23,7 @@ pub(super) fn step(facts: &Facts, node: &NodeIntent) -> Option<SideStep> {
     })
 }
 
-/// An import goes ahead when another step of the node has failed for good, since a broken image may be the cause.
+/// An import runs even if another step of the node has failed permanently, since a broken image may be the cause.
 pub(super) fn is_import(step: &SideStep) -> bool {
     matches!(
         step,

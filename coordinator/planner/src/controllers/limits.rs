@@ -1,19 +1,18 @@
-//! How many steps run side by side.
+//! Limits on how many steps run in parallel.
 
 use crate::model::{Facts, NodeName, SideStep, StepKind};
 use std::collections::BTreeMap;
 
-/// Orders for one agent at a time: some are about other nodes, a thousand of which may need one, and an agent takes a few dozen.
+/// An agent accepts a few dozen orders at a time, but a control plane may have to run one for each of a thousand nodes.
 pub const MAX_ORDERS_PER_NODE: usize = 16;
-/// Workers that join at the same time: each of them costs an API server some requests a second for as long as it starts.
+/// Each joining worker sends the API server several requests a second while it starts.
 pub const MAX_PARALLEL_JOINS: usize = 100;
-/// Or one in so many nodes, if that is more: control planes are sized for their cluster, and each wave of joins costs rounds that look at
-/// all of it.
+/// A large cluster joins in this many waves. Its control planes are sized for it, and each wave costs rounds that look at all nodes.
 const JOIN_WAVES: usize = 10;
-/// Nodes that install at the same time. They share the coordinator's link, and each has half an hour: 500 MB for each at 2.5 Gbit/s.
+/// Installations share the coordinator's link and time out after 30 minutes, which is enough for 500 MB each at 2.5 Gbit/s.
 pub const MAX_PARALLEL_INSTALLS: usize = 1_000;
 
-/// Those that there is room for now; the others come when these have ended.
+/// The steps that fit within the limits. The others are decided again in a later round.
 pub fn apply(facts: &Facts, steps: Vec<SideStep>) -> Vec<SideStep> {
     let mut on: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for run in &facts.running {

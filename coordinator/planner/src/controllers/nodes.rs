@@ -24,27 +24,27 @@ pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Side
         .collect()
 }
 
-/// What is the same for all nodes of a round.
+/// Values that are computed once for all nodes of a round.
 struct Ground<'a> {
     now: Time,
     out_of_balancers: &'a BTreeSet<NodeName>,
     gate: Gate,
     founding: Option<NodeName>,
-    /// Through whom workers join; none while the endpoint does not serve.
+    /// The control plane through which workers join. `None` while the endpoint does not serve.
     via: Option<NodeName>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Gate {
     Open,
-    /// Some connected node has not been looked at yet.
+    /// A connected node has not passed its preflight checks yet.
     Pending,
-    /// A node has a fatal finding: nothing is touched anywhere.
+    /// A node has a fatal finding, so no node is changed.
     Closed,
 }
 
-/// Nothing is installed anywhere before every new node that can be reached has passed its preflight. After a restart those count that
-/// may yet come.
+/// No node is installed until every new, reachable node has passed its preflight checks. After a coordinator restart, nodes that may
+/// still reconnect count as reachable.
 pub fn preflight_gate(facts: &Facts, intent: &Intent, now: Time) -> Gate {
     let mut gate = Gate::Open;
     for node in &intent.nodes {
@@ -87,7 +87,7 @@ fn node_step(
         return import.or_else(|| stalled.then(|| SideStep::Finish { node: name.clone() }));
     }
     if intent.is_leaving(name) {
-        // Its successor gets no vote before.
+        // Its replacement cannot be promoted until the bootstrap has finished.
         if health::unfinished_bootstrap(facts, intent).as_ref() == Some(name) {
             return Some(SideStep::Finish { node: name.clone() });
         }
@@ -99,7 +99,7 @@ fn node_step(
     if facts.dirty.contains(name) {
         return (!facts.is_clean(name)).then(|| SideStep::Reset { node: name.clone() });
     }
-    // It was away when its cluster was started.
+    // The node was unreachable when the cluster was started.
     if marks.stopped {
         return Some(SideStep::StartNode { node: name.clone() });
     }
@@ -175,9 +175,9 @@ fn member_step(
 ) -> Option<SideStep> {
     let name = &node.name;
     let founds = ground.founding.as_ref() == Some(name);
-    // The order puts the founder on record, and changes nothing where the authorities are.
+    // The step records the bootstrap node, and keeps any CAs that exist.
     if founds && (!marks.authority || facts.founder.is_none()) {
-        // Machines that were installed for an earlier cluster come here at once.
+        // A machine that was installed for an earlier cluster skips the installation, so check the gate here too.
         let open = marks.authority || (ground.gate == Gate::Open && facts.may_hold.is_empty());
         return open.then(|| SideStep::CreateAuthority { node: name.clone() });
     }
@@ -190,9 +190,9 @@ fn member_step(
     // A learner is removed and its node reset before it is prepared again.
     let unlisted = !facts.members().is_empty() && facts.member(&node.peer_url).is_none();
     if founds || (marks.prepared && !(marks.outdated && unlisted)) {
-        return None; // its turn comes with the membership change
+        return None; // the membership change comes next
     }
-    // The list is not known for a moment after each change: that makes no joiner of the founder.
+    // The member list is briefly unknown after each change. That must not turn the bootstrap node into a joiner.
     if (marks.finished || marks.founded) && facts.members().is_empty() {
         return None;
     }
@@ -203,7 +203,7 @@ fn member_step(
     })
 }
 
-/// A node that can hand out the cluster's authorities.
+/// A node that can provide the cluster's CAs.
 fn authority_holder(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let holds = |name: &NodeName| {
         let known = facts.node(name);
@@ -238,7 +238,7 @@ fn endpoint_serves(facts: &Facts, intent: &Intent) -> bool {
     }
 }
 
-/// Installed, and taken up by this cluster since. What another one has left installed is examined anew.
+/// Whether the node is installed and claimed by this cluster. An installation left by another cluster needs new preflight checks.
 fn on_its_way(facts: &Facts, node: &NodeIntent) -> bool {
     let marks = facts.node(&node.name).marks.known();
     marks.is_some_and(|marks| marks.claimed) && installed(facts, node)

@@ -12,7 +12,7 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     let Some(via) = api_member(facts, intent) else {
         return steps;
     };
-    // Its mark may be on a member whose report is on its way: a step that is done would be done again.
+    // Wait for every connected control plane's markers. Otherwise a completed step could be repeated.
     if intent.members().any(|node| {
         let known = facts.node(&node.name);
         known.connected && known.marks.known().is_none()
@@ -34,7 +34,7 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     {
         steps.push(SideStep::ApplyManifests { via: via.clone() });
     }
-    // Control planes have these marks, of all nodes; to ask every node about every other would take its time.
+    // Only control planes hold these markers. Collect them once, to avoid a pass over all nodes for each node.
     let tell = facts.nodes.iter().filter_map(|(name, node)| {
         let marks = node.marks.known()?;
         (!marks.configured.is_empty()).then_some((name, marks))
@@ -50,7 +50,8 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     steps
 }
 
-/// Also through every member that remembers something older: that would pass for done, should it be wanted again.
+/// The step also runs on every control plane with an outdated marker, which would otherwise count as done if that value were desired
+/// again.
 fn configures(
     facts: &Facts,
     intent: &Intent,

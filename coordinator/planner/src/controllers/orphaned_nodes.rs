@@ -8,7 +8,7 @@ use crate::health;
 use crate::membership::orphans::Fate;
 use crate::model::{Distribution, Facts, Intent, NodeName, SideStep, Skill, StepKind, Time};
 
-/// Node objects of no node of the file.
+/// The orphaned Node objects, and what happens to each.
 pub fn objects<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a NodeName, Fate)> {
     let strangers = facts
         .strangers
@@ -22,7 +22,7 @@ pub fn objects<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Nod
         .collect()
 }
 
-/// Deletions of Node objects that are due, and of those that a dead join has left.
+/// Deletes the orphaned Node objects that are due, and those left by a failed join.
 pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     let due = objects(facts, intent, now)
         .into_iter()
@@ -31,7 +31,7 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
         !facts.is_running(StepKind::DeleteNode, name)
             && facts.backoff(StepKind::DeleteNode, name, now).is_none()
     };
-    // Up to 1.32 a joiner's kubelet calls the endpoint, and has registered before its etcd is added.
+    // Up to Kubernetes 1.32 a joiner's kubelet uses the endpoint, and so registers before its etcd member is added.
     let given_up = |name: &&NodeName| facts.trouble(StepKind::AddMember, name).is_some();
     let names: Vec<&NodeName> = due
         .map(|(name, _)| name)

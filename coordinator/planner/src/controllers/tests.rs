@@ -6,7 +6,7 @@ use crate::testing::*;
 
 const WORKERS: usize = MAX_PARALLEL_INSTALLS + 1;
 
-/// A member, and workers that are installed or joined and lack their labels.
+/// One control plane, and many unlabelled workers that are either installed or joined.
 fn many(joined: bool) -> (Facts, Intent) {
     let (mut facts, mut intent) = (healthy(1), intent(1));
     intent.distribution = Distribution::Kubeadm;
@@ -31,7 +31,7 @@ fn many(joined: bool) -> (Facts, Intent) {
     (facts, intent)
 }
 
-/// Carries out all steps that come, until none does; the most at once, and how many in all.
+/// Starts one round's steps and checks that no more of this kind follow. Returns the number of this kind, and the total.
 fn most_at_once(facts: &mut Facts, intent: &Intent, kind: StepKind) -> (usize, usize) {
     let now = controller_steps(facts, intent, NOW);
     facts.running = now
@@ -98,7 +98,7 @@ fn the_founder_is_not_prepared_to_join_while_the_list_is_unknown() {
     assert_eq!(controller_steps(&facts, &intent, NOW), []);
 }
 
-/// What an earlier cluster has left installed says nothing of what this one needs.
+/// An installation left by an earlier cluster does not show that the machine suits this one.
 #[test]
 fn installed_machines_are_examined_before_a_cluster_is_formed_of_them() {
     let intent = intent(2);
@@ -149,7 +149,7 @@ fn only_what_the_cluster_has_made_is_reset() {
     }
 }
 
-/// It was formed after the backup that the coordinator was restored from.
+/// The cluster was bootstrapped after the backup from which the coordinator was restored.
 #[test]
 fn who_has_formed_a_cluster_is_put_on_record_again() {
     let intent = intent(3);
@@ -213,7 +213,7 @@ fn an_operation_does_not_end_before_the_foreign_balancer_is_proven() {
     assert_eq!(outcome(&facts, &intent), Outcome::Settled);
 }
 
-/// The marks of two control planes, what is wanted, and through whom it is brought about.
+/// Each row has the markers of two control planes, the desired digest, and the control plane that runs the step.
 #[test]
 fn labels_are_changed_back_and_taken_away() {
     let rows = [
@@ -246,7 +246,7 @@ fn labels_are_changed_back_and_taken_away() {
     }
 }
 
-/// What was found on one of them may be that nothing is to be touched.
+/// That node may have a fatal finding, which would forbid any change.
 #[test]
 fn nothing_is_installed_while_a_node_may_yet_return() {
     let (mut facts, intent) = (Facts::default(), intent(2));

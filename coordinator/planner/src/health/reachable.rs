@@ -3,7 +3,7 @@
 use crate::model::{Context, Facts, Intent, NodeIntent, NodeName, WaitingOn};
 use std::collections::BTreeSet;
 
-/// Part of the cluster, as far as is known: a node that is away may be.
+/// Whether the node has joined as a control plane or a worker. A node without a report is assumed to have.
 pub fn belongs(facts: &Facts, node: &NodeIntent) -> bool {
     if !node.runs_workloads() {
         return false;
@@ -18,7 +18,7 @@ pub fn present(facts: &Facts, node: &NodeIntent) -> bool {
     belongs(facts, node) && facts.node(&node.name).connected
 }
 
-/// Members and workers that can be reached.
+/// The reachable control planes and workers.
 pub fn nodes(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
     let present = |node: &&NodeIntent| present(facts, node);
     intent
@@ -41,7 +41,7 @@ pub fn workers<'a>(facts: &Facts, intent: &'a Intent) -> Vec<&'a NodeIntent> {
     workers.filter(|node| present(facts, node)).collect()
 }
 
-/// Nodes of the cluster, load balancers too, that cannot be reached.
+/// The unreachable nodes of the cluster, including load balancers.
 pub fn away(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
     intent
         .nodes

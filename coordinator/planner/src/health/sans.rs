@@ -1,24 +1,24 @@
-//! What the members' serving certificates cover: one member at a time, proven by the handshakes that agents report.
+//! Compares the SANs that control planes present in TLS handshakes with the desired ones.
 
 use super::serves;
 use crate::model::{Facts, Intent, NodeIntent};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Whether the member serves a certificate with all that is wanted and nothing that is not. None: not known.
+/// Whether the certificate has all wanted names and no unwanted ones, or `None` if that is unknown.
 pub fn covers(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
     let served = served(facts, intent, node)?;
     let (missing, surplus) = difference(&served, intent, node);
     Some(missing.is_empty() && surplus.is_empty())
 }
 
-/// Whether the member serves all of the wanted names. None: not known.
+/// Whether the certificate has all wanted names, or `None` if that is unknown.
 pub fn complete(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
     let served = served(facts, intent, node)?;
     Some(difference(&served, intent, node).0.is_empty())
 }
 
-/// What a certificate lacks, and what it has too much.
+/// The missing and the surplus names of a certificate.
 pub fn difference(
     served: &BTreeSet<String>,
     intent: &Intent,
@@ -32,7 +32,7 @@ pub fn difference(
     (missing, surplus.filter(|name| !own(name)).collect())
 }
 
-/// Names that every member's agent keeps, whoever wants them gone: of the machine itself, and those under which pods call the API server.
+/// Whether agents always keep this name: it is a loopback name, or one by which pods reach the API server.
 pub fn stays(intent: &Intent, name: &str) -> bool {
     let loopback = name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let service = ["kubernetes", "kubernetes.default", "kubernetes.default.svc"];
@@ -43,8 +43,8 @@ pub fn stays(intent: &Intent, name: &str) -> bool {
         || name.starts_with("kubernetes.default.svc.")
 }
 
-/// A member that does not serve yet has to be brought along before it does: it counts as covering nothing. One that serves, but whose
-/// handshake could not be seen this time, is not known.
+/// A control plane that does not serve counts as having no names, so that it is updated before it serves again. For one that serves but
+/// has no observed handshake, the names are unknown.
 fn served(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<BTreeSet<String>> {
     let known = &facts.node(&node.name).endpoint;
     match known.known()?.serving.clone() {

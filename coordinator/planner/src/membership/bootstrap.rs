@@ -1,4 +1,4 @@
-//! Forming the cluster: one node does it, once. From when it has made the authorities it is waited for, and never replaced.
+//! Bootstraps the cluster, once and on one node. After that node has created the CAs, no other node replaces it.
 
 use crate::health;
 use crate::model::{
@@ -6,7 +6,7 @@ use crate::model::{
     NodeIntent, NodeName, StepKind, Time, WaitingOn,
 };
 
-/// The node that is to form the cluster: the one named before, or the first member of the file that is connected.
+/// The node that should bootstrap the cluster: the recorded one, or else the first connected control plane in the cluster file.
 pub fn candidate(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     if facts.formed {
         return None;
@@ -14,8 +14,9 @@ pub fn candidate(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     if facts.founder.is_some() {
         return facts.founder.clone();
     }
-    // Etcd that runs on a node of ours without a founder on record would be another cluster; preflight says so. One that bears this
-    // cluster's marks has formed it since the backup that the coordinator was restored from: nobody else may, also while it is away.
+    // Without a recorded bootstrap node, a running etcd belongs to another cluster, which preflight reports. But this cluster's markers
+    // show a bootstrap after the backup from which the coordinator was restored. Then no other node may bootstrap, even while that one
+    // is unreachable.
     let marks = |node: &NodeIntent| facts.node(&node.name).marks.known();
     let is_part = |marks: &Marks| marks.authority || marks.prepared || marks.finished;
     let formed = intent.members().any(|it| marks(it).is_some_and(is_part));
@@ -26,7 +27,7 @@ pub fn candidate(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     intent.members().find(founds).map(|it| it.name.clone())
 }
 
-/// A member that has joined what another one had formed, as its marks say: from then on nobody may form the cluster.
+/// A control plane whose markers show that it joined an existing cluster. If there is one, no node may bootstrap.
 pub fn joiner(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let joined = |node: &&NodeIntent| {
         let marks = facts.node(&node.name).marks.known();
@@ -35,20 +36,20 @@ pub fn joiner(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     intent.members().find(joined).map(|it| it.name.clone())
 }
 
-/// Who holds the slot to form the cluster.
+/// The node that holds the membership lock for the bootstrap.
 pub fn lock_holder(facts: &Facts) -> Option<NodeName> {
     let change = facts.change.as_ref()?;
     (change.kind == ChangeKind::Found).then(|| change.node.clone())
 }
 
-/// Known to have none of the cluster's data: certificates alone are made anew.
+/// Whether the node is known to hold no etcd data. Certificates do not count, since they can be created again.
 pub fn holds_nothing(node: &NodeFacts) -> bool {
     let marks = node.marks.known();
     node.etcd_running.is(&false) && marks.is_some_and(|it| !it.founded && !it.finished)
 }
 
-/// Who keeps others from forming the cluster, as it has not been heard of since the coordinator was restored, or has lost what it had
-/// formed. Nobody is given up while one that is here may hold it.
+/// The nodes that block a bootstrap after a restore of the coordinator, because they have not reported or have lost the cluster that
+/// they bootstrapped. The list is empty while a connected node may hold the cluster, so that the operator is not told to give it up.
 pub fn possible_data_holders(facts: &Facts) -> Vec<WaitingOn> {
     let lost = |it: &NodeName| facts.founder.as_ref() == Some(it) && holds_nothing(facts.node(it));
     let mut members = facts.may_hold.iter();
@@ -100,12 +101,12 @@ fn begin_on(facts: &Facts, intent: &Intent, name: &NodeName, now: Time) -> Membe
 
 pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
     let node = &change.node;
-    // Others have joined what it formed, as a restored coordinator learns from them. It may be gone since.
+    // A restored coordinator has learned that other nodes joined. The bootstrap node may be gone by now.
     if facts.formed {
         return Membership::Complete(node.clone());
     }
     let known = facts.node(node);
-    // A member that serves is not all of it: the power may have gone before its files were on the disk.
+    // A serving member is not enough: a power failure may have lost the bootstrap's other files.
     let founded = known.marks.known().is_some_and(|marks| marks.founded);
     if founded
         && facts
@@ -117,11 +118,11 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
     if !known.connected {
         return Membership::Wait(vec![WaitingOn::MayHoldData(node.clone())]);
     }
-    // Not known yet what the last try has come to, or known to be done: in both cases the list will tell.
+    // The last attempt has either succeeded or has no known result yet. The member list will show which.
     let Some(marks) = known.marks.known().filter(|marks| !marks.founded) else {
         return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
     };
-    // Another disk: nothing of the cluster was there yet but its authorities, which are made anew.
+    // The disk was replaced. It only held the CAs, which are created again.
     if !marks.authority && known.etcd_running.is(&false) && !facts.busy(node) {
         return Membership::Abandon(node.clone());
     }

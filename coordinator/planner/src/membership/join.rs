@@ -1,9 +1,10 @@
-//! A member joins the cluster: first as a learner, which counts for no quorum and can be taken back at any time, then with a vote.
+//! Joins a control plane to etcd. It is added as a learner, which does not count for the quorum and can be removed at any time, and is
+//! then promoted.
 //!
 //! ```text
-//!   safe? ──> Begin(Join) ─> Add ─> Start ─> Promote ─> Complete      (slot given back)
-//!                              │ the joiner dies or fails for good
-//!                              └──────> Remove ─> Abandon ─> node is reset, may be tried again
+//!   safe? ──> Begin(Join) ─> Add ─> Start ─> Promote ─> Complete      (the lock is released)
+//!                              │ the joiner dies or fails permanently
+//!                              └──────> Remove ─> Abandon ─> the node is reset and may try again
 //! ```
 
 use super::removal::awaited_replacement;
@@ -14,16 +15,16 @@ use crate::model::{
 use crate::{health, safety};
 use std::fmt;
 
-/// Silence after which a joiner that holds the slot counts as dead: reports come twice a second while work is under way, an
-/// agent that was restarted is back within 2 s, and a dead joiner's learner is to be gone within 15 s.
+/// A joiner that is silent for this long counts as dead. Reports arrive twice a second during an operation, a restarted agent is back
+/// within 2 s, and a dead joiner's learner should be gone within 15 s.
 pub const JOINER_SILENT_MS: u64 = 8_000;
-/// A joiner whose etcd was started and does not run for this long will not run by itself: systemd starts it again every second.
+/// A joiner's etcd that stays down for this long will not recover, since systemd restarts it every second.
 pub const JOINER_DOWN_MS: u64 = 30_000;
 
-/// A learner answers nobody before it has the whole database. The largest that etcd recommends, 8 GiB, comes in that time at 5 MB/s.
+/// A learner answers no request until it has the whole database. This allows for 8 GiB, the most that etcd recommends, at 5 MB/s.
 pub const JOINER_SYNC_MS: u64 = 30 * 60 * 1_000;
 
-/// The first node that is ready to join does; the others of the file don't hold it up.
+/// Begins the join of the first node that is ready. Nodes that are not ready do not delay it.
 pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Membership {
     let candidates: Vec<&NodeIntent> = intent
         .members()
@@ -111,8 +112,8 @@ fn resume_adding(
     if let Some(wait) = facts.backoff(StepKind::AddMember, &change.node, now) {
         return Membership::Wait(vec![wait]);
     }
-    // The cluster may have changed since: the rules are asked again before each try. What is against it now may need the slot to go
-    // away, as somebody else's learner does.
+    // Check the rules before each attempt, since the cluster may have changed. Release the lock if they fail: removing the blocker, such
+    // as a foreign learner, may need it.
     if !safety::addition_blockers(facts, node, now).is_empty() {
         return Membership::Release(change.node.clone());
     }
@@ -134,7 +135,7 @@ fn resume_with_learner(
         return Membership::Wait(vec![WaitingOn::NoHealthyMember]);
     };
     if dead {
-        // For as long as it takes, as nobody else can join before; with pauses.
+        // Retry with backoff but without a limit, because no other node can join until the learner is gone.
         let trouble = facts.trouble(StepKind::RemoveMember, &change.node);
         if trouble.is_some_and(|it| it.retry_at > now) {
             let wait = facts.backoff(StepKind::RemoveMember, &change.node, now);
@@ -167,7 +168,7 @@ fn resume_with_learner(
     }
 }
 
-/// A join that nobody has on record, of a node that we have prepared and that runs.
+/// Adopts a join that is not on record, if its node was prepared for this cluster and runs etcd.
 pub fn adopt(facts: &Facts, intent: &Intent, learner: &Member, now: Time) -> Option<Membership> {
     let node = intent.by_peer_url(&learner.peer_url)?;
     let known = facts.node(&node.name);
@@ -188,7 +189,7 @@ pub fn adopt(facts: &Facts, intent: &Intent, learner: &Member, now: Time) -> Opt
     Some(Membership::Begin(change, step))
 }
 
-/// A joiner that votes is not removed with its join, whatever became of it: removing voters is an operator's order, and a change of its own.
+/// A promoted joiner is never rolled back. Removing a voter is a separate change that the operator must request.
 fn resume_with_voter(intent: &Intent, change: &Change, member: &Member) -> Membership {
     if member.is_healthy() || intent.is_leaving(&change.node) {
         return Membership::Complete(change.node.clone());

@@ -1,21 +1,14 @@
-//! What is part of the cluster and of no node of the file: members that somebody added by hand, Node objects without a machine.
+//! Removes etcd members that belong to no node of the cluster file, or that an interrupted join left behind.
 //!
-//! | found                                              | what becomes of it                                               |
-//! |----------------------------------------------------|------------------------------------------------------------------|
-//! | member that never started, learner or voter        | removed after `after_ms`: it holds nothing that others lack; a   |
-//! |                                                    | voter while the others keep their quorum without it              |
-//! | learner or voter that has started                  | shown: it may hold data, and somebody meant it                   |
-//! | learner of a node of the file that runs            | joins: another coordinator has begun that, after the backup that |
-//! |                                                    | this one was restored from                                       |
-//! | unstarted voter of a node of the file, no etcd     | removed after `after_ms`: it only takes tolerance away           |
-//! | runs there                                         |                                                                  |
-//! | unstarted learner of a node of the file that is    | removed after `after_ms`: it has neither data nor a vote, and    |
-//! | silent                                             | keeps everybody from joining. The node is reset on its return    |
-//! | Node object that no kubelet ever wrote             | deleted after `after_ms`: nothing ever ran there                 |
-//! | Node object that a kubelet wrote, Ready or not     | shown: what runs on a machine that is silent cannot be seen      |
-//! | server of a load balancer that is none of ours     | the configuration is written anew, as for every other difference |
+//! | member                                        | action                                                                          |
+//! |-----------------------------------------------|---------------------------------------------------------------------------------|
+//! | orphan that never started                     | removed after the delay, if the others keep their quorum; it holds no data      |
+//! | orphan that has started                       | only reported; it may hold data, and somebody added it on purpose               |
+//! | learner of a listed node that runs etcd       | adopted; its join began after the backup that the coordinator was restored from |
+//! | unstarted voter of a listed node without etcd | removed after the delay; it only reduces the fault tolerance                    |
+//! | unstarted learner of a silent listed node     | removed after the delay; it blocks all joins. The node is reset on its return   |
 //!
-//! On the operator's word ([`Stray`]) any member goes that the others can do without.
+//! At the operator's request ([`Stray`](crate::model::Stray)) any orphan is removed that the quorum does not need.
 
 use super::join::adopt;
 use super::removal::release_or_wait;
@@ -25,14 +18,14 @@ use crate::model::{
 };
 use crate::{health, safety};
 
-/// Until something that nobody of ours made is taken for left over: it may be somebody's `kubeadm join` under way, which pulls images.
+/// The default delay before an orphan is removed. It may belong to a manual `kubeadm join` that is still pulling images.
 pub const AFTER_MS: u64 = 5 * 60 * 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// By itself, once it has been so for this much longer and the others keep their quorum.
+    /// It is removed automatically after this time, if the others keep their quorum.
     Cleaned { remaining_ms: u64 },
-    /// By a person's word only.
+    /// It is reported, and removed only at the operator's request.
     Shown,
 }
 
@@ -48,7 +41,7 @@ impl Fate {
     }
 }
 
-/// Members of no node of the file, but for one that is being removed.
+/// The orphaned members and what happens to each, except one that is being removed.
 pub fn members<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Member, Fate)> {
     let strays = facts.members().iter().filter(|member| {
         let change = facts.change.as_ref();
@@ -62,19 +55,19 @@ pub fn members<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Mem
     strays.map(|member| (member, fate(member))).collect()
 }
 
-/// In whose name the removal of a member runs that has no node.
+/// The name that stands in for a node in the removal of an orphaned member.
 pub fn subject(member: u64) -> NodeName {
     NodeName(format!("member-{member:x}"))
 }
 
-/// The membership change that one of them is due for. Learners come first: one keeps everybody from joining.
+/// The change that an orphaned or stale member is due for. Learners go first, because a learner blocks all joins.
 pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
     if let Some(stray) = intent.orphan_removal()
         && let Some(member) = facts.members().iter().find(|it| it.id == stray.member)
     {
         return Some(drop(facts, intent, member, now).unwrap_or_else(Membership::Wait));
     }
-    // That of a node that leaves goes with its node.
+    // The learner of a node that is being removed is left to that removal.
     let stays = |member: &Member| {
         let node = intent.by_peer_url(&member.peer_url);
         node.is_none_or(|node| !intent.is_leaving(&node.name))
@@ -100,8 +93,8 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
     drop(facts, intent, voter, now).ok()
 }
 
-/// A node of the file is proven dead by its agent, which answers and sees no etcd there; whatever else has an address of its own only
-/// by never having started. So is a learner whose node is silent: no record may tell of its join.
+/// Whether the member may be removed automatically. A listed node's member is dead if its agent is connected and sees no etcd. An orphan
+/// is dead only if it never started, and so is the learner of a silent node, whose join may not be on record.
 fn due(facts: &Facts, intent: &Intent, member: &Member, now: Time) -> bool {
     let Some(node) = intent.by_peer_url(&member.peer_url) else {
         let strays = members(facts, intent, now);
@@ -139,7 +132,7 @@ fn drop(
     Ok(Membership::Begin(change, step))
 }
 
-/// Goes on with the removal of a member that has no node. One that has started meanwhile stays, unless the operator gave it up.
+/// Continues the removal of an orphan. One that has started meanwhile stays, unless the operator requested its removal.
 pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
     let node = &change.node;
     let MemberList::Known(members) = &facts.etcd.list else {
@@ -159,7 +152,7 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
     }
 }
 
-/// Goes on with the removal of what is left of a node of the file.
+/// Continues the removal of a listed node's stale member.
 pub fn resume_stale(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
     let MemberList::Known(members) = &facts.etcd.list else {
         return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
@@ -169,7 +162,7 @@ pub fn resume_stale(facts: &Facts, intent: &Intent, change: &Change, now: Time) 
         Some(member) if !member.learner && member.started() => {
             Membership::Complete(change.node.clone())
         }
-        // It stays, for a person to look at; the next change of the members need not wait for that.
+        // Leave the member for the operator to investigate, and let other membership changes proceed.
         Some(_) if facts.is_given_up(StepKind::RemoveMember, &change.node) => {
             Membership::Release(change.node.clone())
         }
@@ -186,7 +179,7 @@ fn by_word(intent: &Intent, member: &Member) -> bool {
         .is_some_and(|it| it.member == member.id)
 }
 
-/// The rules are asked before each try.
+/// The rules are checked before each attempt.
 fn removal(
     facts: &Facts,
     intent: &Intent,
@@ -198,13 +191,13 @@ fn removal(
         return Err(vec![wait]);
     }
     let mut against = safety::removal_blockers(facts, member, now);
-    // One that leads without an agent of ours: whoever removes it asks it to hand over first.
+    // An orphan that leads has no agent, so the agent that removes it transfers the leadership first.
     against.retain(|it| *it != WaitingOn::LeaderGone);
     if !against.is_empty() {
         return Err(against);
     }
     let via = health::etcd_member(facts, intent).ok_or_else(|| vec![WaitingOn::NoHealthyMember])?;
-    // The learner of a dead join may have started.
+    // The learner of a failed join may have started.
     let of_nobody = intent.by_peer_url(&member.peer_url).is_none();
     let unstarted = !by_word(intent, member) && (of_nobody || !member.learner);
     let old = facts.too_old(&via, Skill::Unstarted);

@@ -26,7 +26,7 @@ pub fn begin(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> Me
     }
 }
 
-/// Only on the operator's word that stands in the record; without it the slot goes back and the member stays.
+/// Continues the removal. If it is no longer requested, the lock is released and the member stays.
 pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
     let MemberList::Known(members) = &facts.etcd.list else {
         return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
@@ -43,7 +43,7 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
     }
     let is_back = restart::runs(facts, intent) || restart::starts(facts, &change.node);
     match removal_step(facts, intent, &change.node, member, now) {
-        // It has clients again, and is stopped once more first.
+        // The member was restarted and has clients again, so it must be stopped first.
         Ok(_) if is_back && safety::can_stop(members, member) => {
             Membership::Release(change.node.clone())
         }
@@ -53,8 +53,8 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
     }
 }
 
-/// Members that have yet to start keep others from leaving, and go themselves only with the slot: whoever holds that would wait for them
-/// without end.
+/// An unstarted member or a learner blocks other removals, and removing it needs the lock. Waiting for it with the lock held would
+/// deadlock.
 pub fn release_or_wait(node: &NodeName, against: Vec<WaitingOn>) -> Membership {
     let needs_slot = |it: &WaitingOn| {
         matches!(
@@ -68,7 +68,7 @@ pub fn release_or_wait(node: &NodeName, against: Vec<WaitingOn>) -> Membership {
     }
 }
 
-/// The slot is ours, but the cluster may have changed since: the rules are asked before each try.
+/// The rules are checked before each attempt, since the cluster may have changed while the lock was held.
 fn removal_step(
     facts: &Facts,
     intent: &Intent,
@@ -99,7 +99,7 @@ fn removal_step(
 /// Whether the replacement joins before or after the old node is removed.
 fn replacement_order(facts: &Facts, removal: &Leaving, old: &NodeIntent, now: Time) -> Replacement {
     let known = facts.node(&old.name);
-    // Until it is known to be away it counts as serving its clients.
+    // A node counts as serving until it is known to be unreachable.
     let awaited = !removal.dead && known.is_awaited(now);
     if !old.member {
         return match known.connected || awaited {
@@ -108,10 +108,10 @@ fn replacement_order(facts: &Facts, removal: &Leaving, old: &NodeIntent, now: Ti
         };
     }
     let MemberList::Known(members) = &facts.etcd.list else {
-        return Replacement::JoinFirst; // nothing is removed unseen
+        return Replacement::JoinFirst; // never remove a member without a member list
     };
     let Some(target) = members.iter().find(|it| it.peer_url == old.peer_url) else {
-        return Replacement::RemoveFirst; // it is gone from etcd
+        return Replacement::RemoveFirst; // its member is already gone
     };
     let voters = facts.voters();
     let others = safety::able_others(members, target.id);

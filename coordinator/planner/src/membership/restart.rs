@@ -1,22 +1,24 @@
-//! A member of an etcd cluster of its own is stopped ahead of its removal, so that its clients lose nothing. Until it is removed it has a
-//! vote that it does not cast: if another voter fails just then, the quorum is lost by our doing. So it is started again.
+//! Restarts a member that was stopped for its removal, if the quorum has been lost since.
+//!
+//! In a standalone etcd cluster a member is stopped before it is removed, so that its clients lose no requests. Until the removal it
+//! still counts as a voter, so the failure of another voter at that moment would cost the quorum.
 
 use crate::health::{Presence, presence};
 use crate::model::{
     Distribution, Facts, Intent, NodeIntent, NodeName, Observed, SideStep, StepKind, Time,
 };
 
-/// There is no member list for a moment after each membership change, and for seconds during an election.
+/// The member list is briefly unknown after each membership change, and for seconds during an election.
 pub const AFTER_MS: u64 = 10_000;
 
-/// Whatever has become of the removal meanwhile: also one that has failed, or that storage holds back.
+/// This applies whatever the state of the removal is, including one that has failed or is waiting for storage.
 pub fn step(facts: &Facts, intent: &Intent, now: Time) -> Option<SideStep> {
     let node = leaver(intent)?;
     let name = &node.name;
     let stands = intent.removal()?.stopped
         && presence(facts, node) == Presence::Here
         && facts.node(name).etcd_running == Observed::Known(false);
-    // Otherwise it may be the coordinator that is cut off.
+    // If no other member is connected, the coordinator itself may be partitioned.
     let mut others = intent.members().filter(|it| it.name != *name);
     let missed = now.since(facts.etcd.unknown_since?) >= AFTER_MS
         && others.any(|it| facts.node(&it.name).connected);
@@ -30,12 +32,12 @@ pub fn starts(facts: &Facts, node: &NodeName) -> bool {
     facts.is_running(StepKind::StartNode, node)
 }
 
-/// Also after a boot. Its removal is not half done then, and need not hold up that of the voter that has failed.
+/// Whether the member runs again, for example after a reboot. Its removal can then be cancelled in favour of removing the failed voter.
 pub fn runs(facts: &Facts, intent: &Intent) -> bool {
     leaver(intent).is_some_and(|it| facts.node(&it.name).etcd_running == Observed::Known(true))
 }
 
-/// A control plane's etcd votes until it is removed.
+/// The member that is being removed. A Kubernetes control plane is exempt, since its etcd runs until it is removed.
 fn leaver(intent: &Intent) -> Option<&NodeIntent> {
     let leaving = intent.removal().filter(|it| !it.removed && !it.reset)?;
     let node = intent.node(&leaving.node)?;

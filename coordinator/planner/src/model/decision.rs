@@ -102,24 +102,24 @@ impl Decision {
     }
 }
 
-/// Exactly one of these a round: at most one membership change in flight is what this type says.
+/// A round's membership decision. There is exactly one, so at most one change is in flight.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Membership {
-    /// The members are those of the file.
+    /// The members match the cluster file.
     Settled,
-    /// Take the slot durably, then carry out its first step.
+    /// Persist the membership lock, then run the change's first step.
     Begin(Change, MembershipStep),
-    /// The next step of the change that holds the slot.
+    /// Run the next step of the change that holds the lock.
     Continue(MembershipStep),
-    /// An order of the change is under way.
+    /// A step of the change is running.
     Underway(StepKind, NodeName),
-    /// Nothing may be done now; every reason.
+    /// Nothing may be done now, for these reasons.
     Wait(Vec<WaitingOn>),
-    /// Give the slot back: observed to be complete.
+    /// Release the lock: the change was observed to be complete.
     Complete(NodeName),
-    /// Give the slot back: nothing of the join is left in etcd. The node is to be reset.
+    /// Release the lock and reset the node: nothing of its join is left in etcd.
     Abandon(NodeName),
-    /// Give the slot back: the change cannot be made, and etcd's members are as before.
+    /// Release the lock: the change cannot be made, and the members are unchanged.
     Release(NodeName),
 }
 
@@ -135,7 +135,7 @@ impl Membership {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The cluster is as the file says.
+    /// The cluster is in its desired state.
     Settled,
     Working,
     /// Nothing more can be done without the operator.

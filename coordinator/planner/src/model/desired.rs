@@ -32,9 +32,9 @@ pub struct Intent {
 pub enum Balancing {
     /// The endpoint is the first control plane.
     None,
-    /// Somebody else's; verified, never touched.
+    /// An external load balancer, which is verified but never changed.
     External,
-    /// HAProxy on the nodes of that role.
+    /// HAProxy on the nodes with the load balancer role.
     Managed,
 }
 
@@ -50,7 +50,7 @@ pub struct NodeIntent {
     pub wants: Wants,
 }
 
-/// The marks that the node shows when each step is done as asked now.
+/// The completion markers that the node has when it is in its desired state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Wants {
     pub preflight: Digest,
@@ -64,11 +64,11 @@ pub struct Wants {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct EndpointIntent {
-    /// What every carrier is to hold now.
+    /// The address that every endpoint reference should hold now.
     pub address: Address,
-    /// Further names of the serving certificates, at rest.
+    /// Additional SANs of the serving certificates.
     pub extra_names: BTreeSet<String>,
-    /// The address of Kubernetes' own service, if there is one: pods call the API server by it.
+    /// The cluster IP of the `kubernetes` Service, by which pods reach the API server.
     pub service: Option<String>,
 }
 
@@ -76,11 +76,11 @@ pub struct EndpointIntent {
 pub enum Policy {
     #[default]
     Off,
-    /// Declared out of service, so that its pods and volumes are freed; taken back when it returns.
+    /// Taint the node as out of service, which frees its pods and volumes. The taint is removed when it returns.
     Taint,
-    /// The same, once it is certain that a living node has stopped its own pods.
+    /// Like `Taint`, but only once the node, if it is alive, must have stopped its own pods.
     Fence,
-    /// The same, and it is removed from the cluster after a further time.
+    /// Like `Fence`, and remove the node from the cluster after a further delay.
     Purge,
 }
 
@@ -90,14 +90,14 @@ pub struct DeadNodes {
     pub after_ms: u64,
     #[serde(default)]
     pub purge_after_ms: u64,
-    /// None: a quorum of them.
+    /// The default is a quorum.
     pub min_healthy_control_planes: Option<usize>,
-    /// None: one, where there are any.
+    /// The default is one, if the cluster has workers.
     pub min_healthy_workers: Option<usize>,
 }
 
 impl Default for DeadNodes {
-    /// Kubernetes' own answer, eviction after five minutes, goes on as it is.
+    /// Leaves dead nodes to Kubernetes, which evicts their pods after five minutes.
     fn default() -> Self {
         DeadNodes {
             policy: Policy::Off,
@@ -139,7 +139,7 @@ impl Intent {
         self.nodes.central().filter(|node| node.balancer)
     }
 
-    /// Whose own address it is: clients that call it come to this member alone, unless a load balancer listens there too.
+    /// The control plane with this address, unless a load balancer listens there too.
     pub fn member_at(&self, host: &str) -> Option<&NodeIntent> {
         self.members()
             .find(|node| node.address == host && !node.balancer)
@@ -189,7 +189,7 @@ impl Intent {
         self.removal().is_some_and(|it| &it.node == name)
     }
 
-    /// Names that every member's serving certificate has to cover now.
+    /// The SANs that every serving certificate must have now.
     pub fn wanted_names(&self) -> BTreeSet<String> {
         let mut names = self.endpoint.extra_names.clone();
         names.insert(self.endpoint.address.host.clone());
@@ -205,7 +205,7 @@ impl Intent {
         names
     }
 
-    /// Names that no member's certificate may cover now, except those of its own machine.
+    /// The SANs that no serving certificate may have now, unless they name its own node.
     pub fn unwanted_names(&self) -> BTreeSet<String> {
         let Some(rotation) = self.rotation().filter(|r| r.stage >= Stage::Drop) else {
             return BTreeSet::new();

@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EtcdFacts {
     pub list: MemberList,
-    /// Since when every observation found the same members, all healthy.
+    /// Since when every observation has found the same members, all of them healthy.
     pub stable_since: Option<Time>,
-    /// Since when no observation has found a list.
+    /// Since when the member list has been unknown.
     pub unknown_since: Option<Time>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum MemberList {
-    /// No member could be asked, or none answered with a linearizable list.
+    /// No member could be queried, or none returned a linearizable list.
     #[default]
     Unknown,
     /// Members gave different lists or belong to different clusters.
@@ -25,11 +25,11 @@ pub enum MemberList {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
     pub id: u64,
-    /// None: not started yet.
+    /// `None` until the member has started.
     pub name: Option<String>,
     pub peer_url: String,
     pub learner: bool,
-    /// Since when it has been in the list, as far as was observed.
+    /// When it was first observed in the list.
     pub seen_since: Time,
     pub health: Observed<MemberHealth>,
 }
@@ -42,7 +42,7 @@ pub struct MemberHealth {
     pub term: u64,
     pub applied: u64,
     pub db_size: u64,
-    /// At which it takes no more writes.
+    /// The database size at which it stops accepting writes.
     pub db_quota: u64,
     pub alarms: Vec<String>,
 }
@@ -51,24 +51,24 @@ pub struct MemberHealth {
 pub enum ChangeKind {
     Found,
     Join,
-    /// A learner that no living join owns, or a voter of a node of the file that never started.
+    /// Removes a listed node's stale member: a learner without a join, or a voter that never started.
     DropGhost,
-    /// A member of no node of the file.
+    /// Removes an orphaned member.
     DropStray,
-    /// A member that is removed on the operator's word.
+    /// Removes the member of a node that is being removed.
     Leave,
-    /// A cluster without a quorum is made anew from one survivor, on the operator's word.
+    /// Rebuilds a cluster that has lost its quorum from one survivor.
     Recover,
 }
 
-/// The slot. Kept durably from before the first order of the change until its end was observed.
+/// The membership lock. It is persisted from before the change's first order until the change is observed to have ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Change {
     pub kind: ChangeKind,
     pub node: NodeName,
     pub peer_url: String,
     pub since: Time,
-    /// The joiner's etcd was told to start; only spares a second order, decides nothing.
+    /// The joiner's etcd was ordered to start, so that order need not be repeated.
     pub started: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What is known, from observation. Unknown is a value, and no rule takes it for good.
+//! The observed state of a cluster. An unknown value never satisfies a rule.
 
 mod failure;
 mod silence;
@@ -18,102 +18,102 @@ use std::sync::LazyLock;
 pub struct Facts {
     pub nodes: BTreeMap<NodeName, NodeFacts>,
     pub etcd: EtcdFacts,
-    /// Where the authorities were made, once that was ordered: no other node may ever form this cluster.
+    /// The node that was ordered to create the CAs. No other node may ever bootstrap this cluster.
     pub founder: Option<NodeName>,
-    /// The one membership change that holds the slot.
+    /// The change that holds the membership lock.
     pub change: Option<Change>,
-    /// Nodes that may hold something of this cluster that is of no use any more: reset before anything else happens there, if they do.
+    /// Nodes that may hold stale state of this cluster. If they do, they are reset before any other step.
     pub dirty: BTreeSet<NodeName>,
-    /// Those of them that have a Node object.
+    /// The dirty nodes that have a Node object.
     pub dirty_objects: BTreeSet<NodeName>,
     pub running: Named<Running>,
     pub troubles: Named<Trouble>,
-    /// What the cluster's own objects hold, as a member read them last.
+    /// The cluster's API objects, as a control plane last read them.
     pub objects: Observed<ObjectFacts>,
-    /// Nodes that were away when the endpoint moved: nobody is led to them until they have caught up. Kept durably.
+    /// Nodes that missed a rotation. Load balancers do not forward to them until they have caught up. This is persisted.
     pub behind: BTreeSet<NodeName>,
-    /// Whether a load balancer of somebody else's is to be proven before the operation ends.
+    /// Whether an external load balancer must be probed before the operation ends.
     pub verify: bool,
-    /// Nodes from which the endpoint, or the rotation's target, was proven to lead to this cluster.
+    /// Nodes from which a probe of the endpoint, or of the rotation's target, has reached this cluster.
     pub proven: BTreeSet<NodeName>,
-    /// Since when nobody has been seen dialing the address that goes; none while somebody does.
+    /// Since when no client has used the old endpoint. `None` while one does.
     pub quiet_since: Option<Time>,
-    /// Who dials it.
+    /// The clients that use the old endpoint.
     pub dialers: Vec<String>,
-    /// Nodes whose kube-proxy does, although its pod may say otherwise: it has started by itself while the objects held that address.
+    /// Nodes whose kube-proxy uses the old endpoint whatever its pod says, because it restarted while its ConfigMap held that address.
     pub stray_proxies: BTreeSet<NodeName>,
-    /// The cluster has members besides its founder's first one, or had: nobody may form it or make its authorities again.
+    /// The cluster has, or once had, a second member. It must never be bootstrapped again or get new CAs.
     pub formed: bool,
-    /// Members that may hold a cluster of which a restored coordinator does not know: nobody forms one beside them.
+    /// Control planes that may hold a cluster that the restored coordinator does not know of. They block a bootstrap.
     pub may_hold: BTreeSet<NodeName>,
-    /// Since when no load balancer has had the node that leaves; none while one has it, or that is not known.
+    /// Since when no load balancer has listed the node that is being removed. `None` while one does or may.
     pub out_since: Option<Time>,
     pub out_of_service: BTreeMap<NodeName, OutOfService>,
-    /// What storage said last of a node that is to go. In memory: after a restart it is asked again.
+    /// The latest result of the storage check. It is not persisted, so the check is repeated after a restart.
     pub storage: Option<Answer>,
-    /// Nodes that stop their own pods, on the terms in force, when nobody can see them.
+    /// Nodes that have accepted the current fencing settings, and so stop their own pods when isolated.
     pub armed: BTreeSet<NodeName>,
-    /// Node objects of no node of the file, as the newest list has them; none while nobody lists them.
+    /// The orphaned Node objects in the latest list. It is empty while no control plane lists them.
     pub strangers: BTreeMap<NodeName, Stranger>,
     /// `kubernetes.config` has changed since kubeadm's ConfigMaps were written.
     pub config_changed: bool,
 }
 
-/// A Node object that is none of ours.
+/// A Node object that belongs to no node of the cluster file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Stranger {
     pub ready: bool,
     /// A kubelet has written its status at least once.
     pub reported: bool,
-    /// Since when it has been in the list, as far as was observed.
+    /// When it was first observed in the list.
     pub seen_since: Time,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeFacts {
     pub enrolled: bool,
-    /// Has a live session that was heard of lately.
+    /// Its agent has a session and has reported recently.
     pub connected: bool,
     /// When it was last heard of; the coordinator's start, if that was before (see [`NodeFacts::is_silent`]).
     pub heard: Time,
-    /// Has been heard of since then.
+    /// Its agent has reported since the coordinator started.
     pub met: bool,
     pub marks: Observed<Marks>,
-    /// Fatal findings of the preflight for the present wish.
+    /// Fatal preflight findings for the current desired state.
     pub preflight_fatal: Vec<String>,
     pub etcd_running: Observed<bool>,
-    /// Since when its agent has seen no etcd there; none while one runs or receives its data, or while that is unknown.
+    /// Since when its agent has seen no etcd. `None` while etcd runs or receives its data, or while that is unknown.
     pub etcd_down_since: Option<Time>,
     pub api_ready: Observed<bool>,
     pub node_ready: Observed<bool>,
     pub balancer: Observed<BalancerFacts>,
     pub endpoint: Observed<EndpointFacts>,
-    /// When the oldest of its certificates that can be renewed was issued; none if it has none.
+    /// When its oldest renewable certificate was issued. `None` if it has none.
     pub oldest_issue_unix: Observed<Option<i64>>,
-    /// One of these has ended.
+    /// Whether a renewable certificate has expired.
     pub ended: Observed<bool>,
     pub life: Life,
-    /// What its agent is too old to know; what it says of its version.
+    /// The capabilities that its agent is too old to have.
     pub lacks: BTreeSet<Skill>,
     pub agent_version: String,
 }
 
-/// Whether the node lives, as three witnesses tell that do not depend on each other.
+/// Independent signals of whether the node is alive.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Life {
-    /// Since when its agent has been silent; none while it is heard.
+    /// Since when its agent has been silent. `None` while it reports.
     pub silent_since: Observed<Option<Time>>,
     pub lease: Observed<Lease>,
-    /// Since when no other etcd member has had a connection to its own; none while one has.
+    /// Since when no other etcd member has been connected to this node's member. `None` while one is.
     pub peer_away_since: Observed<Option<Time>>,
     pub object: Observed<NodeObject>,
 }
 
-/// Of its kubelet. Its time is by the node's own clock, and only compared with itself.
+/// The kubelet's lease. Its renewal time comes from the node's clock, and is only compared with earlier renewals.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Lease {
     pub renewed_us: i64,
-    /// Since when it has been seen not to change, by the coordinator's clock.
+    /// Since when it has not changed, by the coordinator's clock.
     pub unchanged_since: Time,
 }
 
@@ -121,23 +121,23 @@ pub struct Lease {
 pub struct NodeObject {
     pub ready: bool,
     pub tainted: bool,
-    /// Pods that are to go and are still there.
+    /// Pods that are terminating.
     pub terminating: u32,
-    /// Pods that the taint sends away and that nobody has ended by force yet.
+    /// Pods that the taint evicts and that have not been force-deleted yet.
     pub to_free: u32,
 }
 
-/// A node that was declared out of service. Kept durably from before the taint is set until it is off again.
+/// The record of an out-of-service node. It is persisted from before the taint is added until after it is removed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OutOfService {
     pub since: Time,
-    /// Its kubelet's lease at that time: a later one shows that it is back.
+    /// The renewal time of the kubelet's lease at that moment. A later renewal shows that the node has returned.
     pub lease_us: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EndpointFacts {
-    /// What the member presents in a handshake; none while it does not answer.
+    /// The certificate that the control plane presents. `None` while it does not answer.
     pub serving: Option<ServingFacts>,
     pub carriers: Vec<CarrierFacts>,
 }
@@ -152,7 +152,7 @@ pub struct ServingFacts {
 pub struct CarrierFacts {
     pub place: String,
     pub value: String,
-    /// Whether it is to hold the cluster's endpoint.
+    /// Whether this reference should hold the cluster's endpoint.
     pub follows: bool,
 }
 
@@ -162,11 +162,11 @@ pub struct ObjectFacts {
     pub names: BTreeSet<String>,
     pub info: String,
     pub info_signed: bool,
-    /// Empty: there is no kube-proxy.
+    /// The address in kube-proxy's configuration. It is empty if there is no kube-proxy.
     pub proxy: String,
-    /// The address that each node's kube-proxy was started for.
+    /// The address that each node's kube-proxy was started with.
     pub proxies: BTreeMap<NodeName, String>,
-    /// Nodes whose kubelets ask for serving certificates and were not looked at lately.
+    /// Nodes whose kubelets have serving certificate requests that were not reviewed recently.
     pub serving_requests: BTreeSet<NodeName>,
 }
 
@@ -175,9 +175,9 @@ pub struct Marks {
     pub preflight: Digest,
     pub install: Digest,
     pub images: Digest,
-    /// Something of this cluster is there, or has begun to be.
+    /// The node holds some state of this cluster, possibly from an unfinished step.
     pub claimed: bool,
-    /// For this cluster; a mark of another cluster counts as absent here and is preflight's business.
+    /// The node has created this cluster's CAs. Another cluster's marker counts as absent here, and preflight reports it.
     pub authority: bool,
     pub founded: bool,
     pub prepared: bool,
@@ -187,40 +187,40 @@ pub struct Marks {
     pub worker: bool,
     pub manifests: Digest,
     pub configured: BTreeMap<NodeName, Digest>,
-    /// What it runs of this cluster was stopped in order, and is kept down.
+    /// The cluster's services on the node were stopped, and are kept down.
     pub stopped: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BalancerFacts {
     pub running: bool,
-    /// Members in the API front end.
+    /// The backends of the API frontend.
     pub members: BTreeSet<NodeName>,
     pub up: BTreeSet<NodeName>,
-    /// Whether the rest of the configuration is as wished.
+    /// Whether the rest of the configuration is as desired.
     pub current: bool,
-    /// It is to serve the API no more, so that it has no members.
+    /// It no longer serves the API, and so has no backends.
     pub retired: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Running {
-    /// Where it runs.
+    /// The node that runs the step.
     pub on: NodeName,
     pub kind: StepKind,
-    /// Whom it is about.
+    /// The node that the step acts on.
     pub subject: NodeName,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The node may go.
+    /// The node may be taken down.
     Yes,
     No(String),
     Unanswered(String),
 }
 
-/// What it said last.
+/// The result of a storage check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub node: NodeName,
@@ -228,7 +228,7 @@ pub struct Answer {
     pub verdict: Verdict,
 }
 
-/// Of a node that nothing was heard of.
+/// The facts of a node that has never reported.
 static UNKNOWN: LazyLock<NodeFacts> = LazyLock::new(NodeFacts::default);
 
 impl Has for Running {
@@ -274,7 +274,7 @@ impl Facts {
             .any(|run| run.kind == kind && &run.subject == subject)
     }
 
-    /// Why this node's agent is not asked for that.
+    /// The reason to wait, if the node's agent lacks this capability.
     pub fn too_old(&self, node: &NodeName, skill: Skill) -> Option<WaitingOn> {
         let known = self.node(node);
         known
@@ -293,7 +293,8 @@ impl Facts {
             .any(|run| &run.on == node && run.kind.properties().occupies_node)
     }
 
-    /// Known to hold nothing of this cluster, with nothing under way that may leave something yet. What else is there is somebody's.
+    /// Whether the node is known to hold nothing of this cluster, and runs no step that could leave something. Anything else on it is
+    /// not ours to reset.
     pub fn is_clean(&self, node: &NodeName) -> bool {
         let marks = self.node(node).marks.known();
         marks.is_some_and(|it| !it.claimed) && !self.busy(node)

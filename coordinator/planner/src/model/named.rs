@@ -1,5 +1,4 @@
-//! Lists whose entries are asked for by name. A round asks for every node of thousands, and going through the list for each of them
-//! would take a time that grows with the square of their number.
+//! A list with an index by name. A round looks up each of thousands of nodes, so linear searches would take quadratic time.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -7,27 +6,27 @@ use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
 pub trait Has {
-    /// Whom it is about: under each of these it is found.
+    /// The names under which the entry is indexed.
     fn names(&self) -> impl Iterator<Item = &str>;
 
-    /// Whether it is one of the few that all others have to do with, as members and load balancers are among nodes.
+    /// Whether it is one of the few entries that are iterated often, such as control planes and load balancers among nodes.
     fn is_central(&self) -> bool {
         false
     }
 }
 
-/// As a `Vec`, and found by name in the time of some comparisons.
+/// A `Vec` with lookup by name in logarithmic time.
 #[derive(Clone, Debug)]
 pub struct Named<T> {
     list: Vec<T>,
-    /// Hash of a name and place of the entry, sorted. Made when first asked for, and anew after a change.
+    /// Sorted pairs of a name's hash and the entry's position. It is built on first use and dropped on mutation.
     index: OnceLock<Vec<(u64, usize)>>,
-    /// Places of the central entries, likewise.
+    /// The positions of the central entries, cached in the same way.
     central: OnceLock<Vec<usize>>,
 }
 
 impl<T: Has> Named<T> {
-    /// Those of this name, in the order of the list.
+    /// The entries with this name, in list order.
     pub fn of(&self, name: &str) -> impl Iterator<Item = &T> {
         let hash = hash(name);
         let index = self.index.get_or_init(|| index(&self.list));
@@ -41,7 +40,7 @@ impl<T: Has> Named<T> {
         self.of(name).next()
     }
 
-    /// In the order of the list, without going through it.
+    /// The central entries, in list order.
     pub fn central(&self) -> impl Iterator<Item = &T> {
         let places = self.central.get_or_init(|| {
             let central = self
@@ -148,7 +147,6 @@ mod tests {
     }
 
     proptest! {
-        /// Against going through the list, also after it was changed.
         #[test]
         fn finds_what_going_through_finds(
             entries in proptest::collection::vec(("[a-e]", "[a-e]"), 0..20),

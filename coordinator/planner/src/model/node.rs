@@ -12,14 +12,14 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// What a finished step leaves on its node as a mark: the same digest means that there is nothing to do.
+/// The content of a completion marker. A step is skipped if its node already has the desired digest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Digest(pub String);
 
-/// What agents have not always known.
+/// A capability that older agents lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Skill {
-    /// Hands etcd's leadership over, with its clients held.
+    /// Transfers etcd's leadership while holding clients' requests.
     HandOver,
     /// Removes a member, or a Node object, only if it never started.
     Unstarted,

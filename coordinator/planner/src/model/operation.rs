@@ -22,25 +22,25 @@ pub enum ActiveOperation {
     OrphanRemoval(Stray),
 }
 
-/// The operator's word, and what is done of it that no observation tells.
+/// A recovery from the loss of quorum, or the restore of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
-    /// The agent makes a cluster of one only once for each.
+    /// The agent forces a new cluster only once for each ID.
     pub id: String,
-    /// Whose data becomes the cluster's.
+    /// The survivor whose data the cluster keeps.
     pub node: NodeName,
-    /// It is put back to this snapshot first, which lies on its machine.
+    /// A snapshot on the survivor that is restored first.
     #[serde(default)]
     pub snapshot: Option<String>,
-    /// Machines that do not come back, on the operator's word.
+    /// Machines that the operator has declared lost.
     pub gone: BTreeSet<NodeName>,
     /// Machines that the operator named as lost, but whose agents still seemed to answer. They count as gone once they fall silent.
     #[serde(default)]
     pub expendable: BTreeSet<NodeName>,
-    /// Members whose etcd was stopped for it.
+    /// Members whose etcd the recovery has stopped.
     #[serde(default)]
     pub stopped: BTreeSet<NodeName>,
-    /// The cluster of one was made.
+    /// The single-member cluster has been created.
     #[serde(default)]
     pub made: bool,
 }
@@ -54,11 +54,11 @@ impl Recovery {
     }
 }
 
-/// The operator's word.
+/// A request to stop, start or forget the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shutdown {
     pub wanted: Wanted,
-    /// When it was given.
+    /// When it was requested.
     pub since: Time,
 }
 
@@ -66,27 +66,27 @@ pub struct Shutdown {
 pub enum Wanted {
     Stopped,
     Running,
-    /// Its record is to go, after the nodes that are to be reset ([`Facts::dirty`]).
+    /// The cluster's record is deleted once the nodes in [`Facts::dirty`] have been reset.
     Forgotten,
 }
 
-/// The operator's word, and what is done of it.
+/// A drill, which takes one part of the cluster down and measures the effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drill {
     pub part: Part,
-    /// Whose part is taken down; of a pod, who measures.
+    /// The node whose part is taken down. In a pod drill it is the observer.
     pub node: NodeName,
-    /// NAMESPACE/NAME, of a pod.
+    /// NAMESPACE/NAME, in a pod drill.
     pub pod: String,
-    /// Who measures.
+    /// The node that measures.
     pub observer: NodeName,
     pub seconds: u32,
-    /// Clients may be without a way to the cluster meanwhile.
+    /// Clients may lose access to the cluster meanwhile.
     pub accept_downtime: bool,
     pub since: Time,
-    /// Writes through the endpoint are answered: the part may go down.
+    /// Writes through the endpoint have succeeded, so the part may be taken down.
     pub answered: bool,
-    /// The part is back.
+    /// The part is running again.
     pub returned: bool,
     pub measured: bool,
 }
@@ -95,37 +95,37 @@ pub struct Drill {
 pub enum Part {
     ControlPlane,
     LoadBalancer,
-    /// All that the node runs of the cluster.
+    /// All of the cluster's services on the node.
     Node,
-    /// Some pod, which whoever measures evicts itself: no node goes down.
+    /// A pod, which the observer evicts. No node goes down.
     Pod,
 }
 
-/// Certificates issued before `since` are to be replaced on these nodes.
+/// A renewal of the certificates on `nodes` that were issued before `since_unix`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewal {
     pub since_unix: i64,
     pub nodes: BTreeSet<NodeName>,
 }
 
-/// The operator's word, and what is done of it that no observation tells.
+/// The removal or replacement of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaving {
     pub node: NodeName,
-    /// Whose certificate is taken back at the end; empty: the machine has enrolled anew already.
+    /// The agent identity to revoke at the end. It is empty if the machine has already enrolled again.
     pub identity: String,
-    /// It is gone for good: nothing is waited for that only it could do.
+    /// The operator has declared the node dead, so steps that would run on it are skipped.
     pub dead: bool,
-    /// Who takes its place. The same name: another machine, or the same one reinstalled.
+    /// The replacement. It has the same name if it is a new or reinstalled machine that takes over that name.
     pub successor: Option<NodeName>,
-    /// On the operator's word it goes whatever storage says.
+    /// The operator has overridden the storage check.
     #[serde(default)]
     pub without_storage: bool,
     #[serde(default)]
     pub drained: bool,
     #[serde(default)]
     pub stopped: bool,
-    /// From etcd, which tells that only while it has a quorum.
+    /// Its member was removed. This is recorded because etcd only reports it while it has a quorum.
     #[serde(default)]
     pub removed: bool,
     #[serde(default)]
@@ -135,13 +135,13 @@ pub struct Leaving {
 }
 
 impl Leaving {
-    /// Then there is no way back.
+    /// Whether the removal has passed the point where it can be cancelled.
     pub fn serves_no_more(&self) -> bool {
         self.stopped || self.removed || self.reset || self.deleted
     }
 }
 
-/// A member that is to go, on the operator's word.
+/// The removal of an orphaned etcd member at the operator's request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stray {
     pub member: u64,

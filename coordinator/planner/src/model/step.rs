@@ -1,4 +1,4 @@
-//! Steps: decisions about the cluster. The coordinator turns each into an order for one node.
+//! Steps, which the engine turns into orders for agents.
 
 mod kind;
 mod phase;
@@ -9,7 +9,7 @@ pub use phase::Phase;
 use super::node::{Distribution, NodeName};
 use std::collections::BTreeSet;
 
-/// Steps that touch no membership: as many at once as there are nodes.
+/// A step that does not change etcd's membership. Any number of these may run in parallel.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SideStep {
     Preflight {
@@ -27,7 +27,7 @@ pub enum SideStep {
     CreateAuthority {
         node: NodeName,
     },
-    /// Everything of a control-plane join outside the membership change; the authorities come from `from`.
+    /// Does everything of a control plane's join that needs no membership lock. The CAs are copied from `from`.
     Prepare {
         node: NodeName,
         from: NodeName,
@@ -53,25 +53,25 @@ pub enum SideStep {
     DeleteNode {
         node: NodeName,
         via: NodeName,
-        /// Only if no kubelet has ever written it: it is no node of ours.
+        /// Delete the object only if no kubelet has ever updated it.
         unwritten: bool,
     },
     Reset {
         node: NodeName,
     },
-    /// The names that the member's serving certificate covers.
+    /// Sets the SANs of a control plane's serving certificate.
     SetNames {
         node: NodeName,
     },
-    /// Proves from this node that the rotation's target leads to this cluster.
+    /// Checks from this node that the endpoint, or the rotation's target, leads to this cluster.
     Probe {
         node: NodeName,
     },
-    /// The cluster's own objects that carry the endpoint.
+    /// Updates the API objects that refer to the endpoint.
     SetObjects {
         via: NodeName,
     },
-    /// The node's own files that carry the endpoint.
+    /// Updates the node's files that refer to the endpoint.
     SetCarriers {
         node: NodeName,
     },
@@ -82,53 +82,53 @@ pub enum SideStep {
     Renew {
         node: NodeName,
     },
-    /// Approves kubelets' requests for serving certificates where they match their nodes.
+    /// Approves the kubelets' serving certificate requests that match their nodes.
     ApproveServing {
         via: NodeName,
     },
-    /// Moves the pods of a node that leaves to others.
+    /// Cordons the node and evicts its pods.
     Drain {
         node: NodeName,
         via: NodeName,
     },
-    /// Declares a dead node out of service: its pods and volumes are freed.
+    /// Taints a dead node as out of service, which frees its pods and volumes.
     TaintNode {
         node: NodeName,
         via: NodeName,
     },
-    /// It is back, and rid of what it had run.
+    /// Removes that taint once the node has returned and its old pods have terminated.
     UntaintNode {
         node: NodeName,
         via: NodeName,
     },
-    /// Holds this voter's clients while the leadership passes from the member that leaves to another one. Each voter gets one of these.
+    /// Holds this voter's client requests while the leadership is transferred. Every voter runs this step.
     HandOver {
         node: NodeName,
         leader: u64,
         heir: u64,
     },
-    /// Ends a member's service ahead of its removal, in a way that clients follow.
+    /// Gracefully stops a control plane from serving before its removal.
     StopServing {
         node: NodeName,
     },
-    /// Ends all that the node runs of the cluster, which is to stand still.
+    /// Stops all of the cluster's services on the node.
     StopNode {
         node: NodeName,
     },
     StartNode {
         node: NodeName,
     },
-    /// Asks storage with a quorum of its own whether the node may go.
+    /// Runs the storage check for the node.
     CheckStorage {
         node: NodeName,
         via: NodeName,
     },
-    /// Measures what clients notice of a drill on the node.
+    /// Measures the effect on clients of a drill on the node.
     Measure {
         node: NodeName,
         via: NodeName,
     },
-    /// Ends what a drill is about, for a bounded time.
+    /// Takes the drill's target down for a bounded time.
     TakeDown {
         node: NodeName,
     },
@@ -226,10 +226,10 @@ impl SideStep {
     }
 }
 
-/// Steps of the one membership change.
+/// A step of a membership change.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MembershipStep {
-    /// Forms a cluster of one.
+    /// Bootstraps a single-member cluster.
     Found {
         node: NodeName,
     },
@@ -254,22 +254,22 @@ pub enum MembershipStep {
         via: NodeName,
         member: u64,
         peer_url: String,
-        /// It must not have started.
+        /// Remove the member only if it has not started.
         unstarted: bool,
-        /// A voter, on the operator's word that stands in the record, or one that never started. Otherwise only a learner may be removed.
+        /// Allows the removal of a voter, which the operator requested or which never started. Without it only a learner may be removed.
         voter: Option<VoterRemoval>,
     },
-    /// Makes a cluster of one from what the node holds: the quorum is lost for good.
+    /// Forces a single-member cluster from the node's data, after a permanent loss of quorum.
     Recover {
         node: NodeName,
     },
 }
 
-/// What the decision to remove a voter was made on; the agent compares it with what it finds.
+/// The preconditions for removing a voter. The agent checks them again before it acts.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VoterRemoval {
     pub expected_voters: Vec<u64>,
-    /// It must not answer any more.
+    /// The member must not respond.
     pub dead: bool,
 }
 

@@ -1,4 +1,4 @@
-//! A point in time of the coordinator's clock, in milliseconds. Always an argument, never read here.
+//! A time on the coordinator's clock, in milliseconds. The planner receives it as an argument.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 pub struct Time(pub u64);
 
 impl Time {
-    /// Milliseconds from `earlier` to here; none if the clock went back.
+    /// Milliseconds since `earlier`, or zero if the clock went back.
     pub fn since(self, earlier: Time) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

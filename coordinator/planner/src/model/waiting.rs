@@ -1,4 +1,4 @@
-//! Why nothing is done now. [`said`]: in words an operator can act on.
+//! The reasons why the planner waits.
 
 mod messages;
 
@@ -8,9 +8,9 @@ use super::node::{NodeName, Skill};
 pub enum WaitingOn {
     NotEnrolled(NodeName),
     Offline(NodeName),
-    /// Away, and may have formed the cluster or joined it.
+    /// The node is unreachable, and may have bootstrapped or joined the cluster.
     MayHoldData(NodeName),
-    /// Had formed the cluster by the time of the backup, and has lost it: others may have joined since.
+    /// The node bootstrapped before the coordinator's backup and has lost its data. Others may have joined since.
     BootstrapDataLost(NodeName),
     MemberListUnknown,
     MemberListConflict(String),
@@ -56,7 +56,6 @@ pub enum WaitingOn {
     },
     NotPrepared(NodeName),
     ApiNotReady(NodeName),
-    /// Nobody can connect to it before it has new ones.
     CertificatesEnded(NodeName),
     NoHealthyMember,
     VoterUnhealthy {
@@ -69,7 +68,6 @@ pub enum WaitingOn {
     },
     BalancerNotReady,
 
-    /// Joins wait while the endpoint moves.
     RotationInProgress,
     TooFewControlPlanes {
         present: usize,
@@ -80,7 +78,7 @@ pub enum WaitingOn {
     ObjectsUnknown,
     OneAtATime(NodeName),
     Unreachable(NodeName),
-    /// Silent for so short a time that it is not away yet.
+    /// The node is disconnected, but not for long enough to count as unreachable.
     Reconnecting(NodeName),
     OldEndpointInUse {
         address: String,
@@ -89,14 +87,14 @@ pub enum WaitingOn {
     Soaking {
         remaining_ms: u64,
     },
-    /// A removal of a voter.
+    /// Removing the voter would lose the quorum.
     WouldLoseQuorum {
         voters: usize,
         healthy: usize,
         needed: usize,
     },
     LastVoter,
-    /// Members still follow a leader that is gone.
+    /// Members still follow a leader that is down.
     LeaderGone,
     NodeLost(NodeName),
     ConnectionsDraining {
@@ -105,19 +103,19 @@ pub enum WaitingOn {
     },
     ReplacementPending(NodeName),
     RemovalInProgress(NodeName),
-    /// Whether a node that has fallen silent is dead is not known, for want of this witness.
+    /// This signal of a silent node cannot be observed.
     SignalUnknown {
         node: NodeName,
         signal: Signal,
     },
-    /// A witness says that it lives.
+    /// This signal shows that a silent node is alive.
     SignalAlive {
         node: NodeName,
         signal: Signal,
     },
-    /// It answers, and has not taken on the duty to stop its pods.
+    /// The node is connected, but has not confirmed that it will fence itself.
     FencingNotArmed(NodeName),
-    /// It may run its pods although nobody sees it.
+    /// The node is silent, and its pods may still run.
     NotFenced(NodeName),
     NotDeadYet {
         node: NodeName,
@@ -132,7 +130,7 @@ pub enum WaitingOn {
         healthy: usize,
         needed: usize,
     },
-    /// Storage with a quorum of its own holds a node back.
+    /// The storage check does not allow the node to be taken down.
     StorageUnhealthy {
         node: NodeName,
         detail: String,
@@ -142,35 +140,33 @@ pub enum WaitingOn {
         detail: String,
     },
     StorageCheckPending(NodeName),
-    /// Of a drill, like the next two.
+    /// This variant and the next two block a drill.
     DownCostsQuorum {
         node: NodeName,
         voters: usize,
         healthy: usize,
         needed: usize,
     },
-    /// Its own address is the cluster's endpoint.
+    /// The cluster's endpoint is this node's address.
     EndpointIs(NodeName),
     LastBalancer(NodeName),
-    /// Of a cluster that is stopped.
+    /// The node was unreachable when the cluster was stopped.
     StoppedOnReturn(NodeName),
     NodeNotReady(NodeName),
-    /// An order is at work there.
     StepRunning(NodeName),
-    /// Its agent is older than the coordinator.
     AgentTooOld {
         node: NodeName,
         version: String,
         skill: Skill,
     },
-    /// Back, and not rid of what it had run.
+    /// A dead node has returned, and its old pods have not terminated yet.
     PodsTerminating {
         node: NodeName,
         pods: u32,
     },
 }
 
-/// Who tells whether a node lives.
+/// A signal of whether a node is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     Agent,

@@ -1,12 +1,11 @@
-//! A drill: one part of the cluster is taken down for a bounded time, on the operator's word, while another node measures what clients
-//! notice of it.
+//! A drill takes one part of the cluster down for a bounded time, while another node measures the effect on clients.
 //!
 //! ```text
-//!   all is well ─> a member writes through the endpoint ─> it is answered ─> the part goes down and comes back ─> is everything there?
+//!   all healthy ─> the observer writes through the endpoint ─> the part goes down and comes back ─> the writes are verified
 //! ```
 //!
-//! Whatever speaks against it is looked at once more in the moment before the part goes down. Meanwhile nobody joins, leaves, is renewed
-//! or taken for dead. What brings the part back is on its own node: nothing here has to live for that.
+//! The preconditions are checked again just before the part goes down. The part's own node restores it, so that does not depend on the
+//! coordinator.
 
 #[cfg(test)]
 mod tests;
@@ -19,8 +18,8 @@ use crate::model::{
 };
 use crate::safety::{self, quorum, storage};
 
-/// From the word until something is at work. A member that is shaken for a moment is well again by then; later the operator would have
-/// gone on to something else.
+/// How long a drill may wait to start. A member recovers from a brief disturbance within this time, and a later start would surprise the
+/// operator.
 pub const START_DEADLINE_MS: u64 = 30_000;
 
 impl Operation for Drill {
@@ -83,7 +82,7 @@ fn if_safe(cx: Context<'_>, drill: &Drill, step: SideStep) -> Decision {
         .unwrap_or_else(|| Decision::run([step]))
 }
 
-/// Everything that speaks against it now. Empty: safe. It is only an exercise: all members have to be well before one of them goes down.
+/// Every reason not to run the drill now. A drill is optional, so it requires all members to be healthy.
 pub fn against(facts: &Facts, intent: &Intent, drill: &Drill) -> Vec<WaitingOn> {
     let Some(node) = intent.node(&drill.node) else {
         return vec![WaitingOn::NodeLost(drill.node.clone())];
@@ -139,7 +138,7 @@ fn costs_quorum(members: &[Member], node: &NodeIntent) -> Option<WaitingOn> {
     })
 }
 
-/// Control planes whose API server does not answer: etcd may be well without it.
+/// The control planes whose API server does not serve, which can happen while etcd is healthy.
 fn unserving(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     if intent.distribution == Distribution::Etcd {
         return Vec::new();
@@ -152,7 +151,7 @@ fn unserving(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
         .collect()
 }
 
-/// Clients would be without a way to the cluster for all of the time.
+/// Whether clients would have no way to reach the cluster during the drill.
 fn only_way(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) -> Option<WaitingOn> {
     let host = &intent.endpoint.address.host;
     let own = *host == node.address || *host == node.name.0;
@@ -172,7 +171,7 @@ fn only_way(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) ->
         .then(|| WaitingOn::LastBalancer(node.name.clone()))
 }
 
-/// Whose loss is the hardest for clients: etcd's leader.
+/// The node whose loss affects clients most, which is etcd's leader.
 pub fn hardest(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let members = facts.members();
     let leader = members
@@ -184,7 +183,7 @@ pub fn hardest(facts: &Facts, intent: &Intent) -> Option<NodeName> {
         .map(|it| it.name.clone())
 }
 
-/// A member that stays, and serves. One that balances, or that leads etcd, has more to do than others.
+/// A serving control plane other than `node`. Load balancers and etcd's leader are busier, and are chosen last.
 pub fn observer(facts: &Facts, intent: &Intent, node: Option<&NodeName>) -> Option<NodeName> {
     let leader = hardest(facts, intent);
     let serves = |it: &&NodeIntent| Some(&it.name) != node && health::is_usable(facts, intent, it);

@@ -178,7 +178,7 @@ fn balancer_blockers(cx: Context<'_>) -> Vec<WaitingOn> {
     waits
 }
 
-/// Of the nodes that were away when the endpoint moved: those that have all that they missed.
+/// The nodes that missed a rotation and have been updated since.
 pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
     let wanted = intent.endpoint.address.to_string();
     let proxy = |name: &NodeName| {
@@ -200,8 +200,8 @@ pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
     facts.behind.iter().filter(caught_up).cloned().collect()
 }
 
-/// Whether one of them is back, as a part of the cluster still. A machine that came back empty is to join anew: a repair has nothing to do
-/// there, and would be begun again and again.
+/// Whether a node that missed a rotation is reachable again and still part of the cluster. A machine that came back empty must join
+/// again; a repair would find nothing to do there and would restart forever.
 pub fn returned(facts: &Facts, intent: &Intent) -> bool {
     let is_part = |name: &NodeName| {
         let node = intent.node(name);

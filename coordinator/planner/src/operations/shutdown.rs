@@ -158,7 +158,7 @@ enum Tier {
     ControlPlane,
 }
 
-/// By what others need of it. A load balancer that works too has to run before workers can.
+/// A node with several roles is in the tier that others depend on most.
 fn tier(node: &NodeIntent) -> Tier {
     if node.member {
         Tier::ControlPlane
@@ -169,8 +169,8 @@ fn tier(node: &NodeIntent) -> Tier {
     }
 }
 
-/// Who is stopped or started together, one group after the other. Members stop one by one, the first of the file last, so that whoever
-/// reads it knows which etcd has seen the most.
+/// The batches in which nodes are stopped or started. Control planes stop one at a time in reverse order, so the first in the cluster
+/// file has the most recent data.
 pub fn order(intent: &Intent, wanted: Wanted) -> Vec<Batch<'_>> {
     let of = |wanted: Tier| intent.nodes.iter().filter(move |it| tier(it) == wanted);
     let (control_planes, balancers, workers): (Vec<_>, Vec<_>, Vec<_>) = (
@@ -189,7 +189,7 @@ pub fn order(intent: &Intent, wanted: Wanted) -> Vec<Batch<'_>> {
     groups.into_iter().filter(|it| !it.is_empty()).collect()
 }
 
-/// Whether nothing of the cluster runs there: it was stopped in order, and nobody has started it by hand since.
+/// Whether the node was stopped, and nothing on it has been started by hand since.
 pub fn is_down(facts: &Facts, node: &NodeIntent) -> Observed<bool> {
     let known = facts.node(&node.name);
     let Observed::Known(marks) = &known.marks else {

@@ -1,4 +1,4 @@
-//! What each step is assumed to come to, written into the facts.
+//! The predicted effect of each step on the facts.
 
 use crate::model::*;
 use crate::safety;
@@ -76,7 +76,7 @@ pub fn apply_membership(
                 known.api_ready = Observed::Known(true);
             });
         }
-        // Its rounds are not predicted: what it comes to is said in its own plan.
+        // A recovery has its own plan and is not predicted.
         MembershipStep::Recover { .. } => {}
         MembershipStep::Remove { peer_url, .. } => {
             if let MemberList::Known(members) = &mut facts.etcd.list {
@@ -89,7 +89,7 @@ pub fn apply_membership(
     Some(step)
 }
 
-/// As well as those that are there.
+/// A new member that is as healthy as the existing ones.
 fn predicted(
     facts: &Facts,
     id: u64,
@@ -201,7 +201,7 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
         | SideStep::StartNode { .. }
         | SideStep::Measure { .. }
         | SideStep::TakeDown { .. } => {}
-        // Foretold as a yes that lasts.
+        // Assume an approval that does not expire.
         SideStep::CheckStorage { node, .. } => {
             facts.storage = Some(Answer {
                 node: node.clone(),
@@ -292,7 +292,7 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
     }
 }
 
-/// Another one leads from here on; where etcd itself ends, nobody hears of this one any more.
+/// Moves the leadership away from the member. If its etcd stops, its health becomes unknown.
 fn lose(members: &mut [Member], peer_url: &str, still_runs: bool) {
     let gone = members
         .iter()

@@ -1,5 +1,5 @@
-//! Scenarios of whole rounds.
-// A test that matches one variant fails on all others, new ones too.
+//! Scenarios that span whole rounds.
+// A wildcard arm fails the test, which is also right for new variants.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 mod invariants;
@@ -151,7 +151,7 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
         Membership::Abandon(name("n3"))
     );
 
-    // What the loop does with Abandon; then the machine comes back.
+    // Apply `Abandon` as the engine does. Then the machine comes back.
     facts.change = None;
     facts.dirty.insert(name("n3"));
     facts.nodes.insert(name("n3"), prepared_node());
@@ -162,7 +162,7 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     );
 }
 
-/// Its etcd may be starting, and its agent looks for the coordinator that was restarted.
+/// Its etcd may be starting while its agent reconnects to the restarted coordinator.
 #[test]
 fn a_joiner_that_may_yet_return_is_not_dead() {
     let (mut facts, intent) = joining(Some(learner(3, false)), true);
@@ -180,7 +180,7 @@ fn a_joiner_that_may_yet_return_is_not_dead() {
     );
 }
 
-/// Its machine was cleaned or came back empty within the time that silence is forgiven.
+/// Its machine was wiped or came back empty before it counted as silent.
 #[test]
 fn a_joiner_without_its_etcd_is_removed() {
     let (mut facts, intent) = joining(Some(learner(3, true)), true);
@@ -205,7 +205,7 @@ fn a_joiner_without_its_etcd_is_removed() {
     );
 }
 
-/// It answers nobody until it has a large database: for long, and not without end.
+/// A learner does not answer until it has received the database. The wait is long but bounded.
 #[test]
 fn a_joiner_that_receives_its_data_is_waited_for() {
     let (mut facts, intent) = joining(Some(learner(3, false)), true);
@@ -271,7 +271,7 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
     );
 }
 
-/// It was added between the joiner's turn and its addition: with the slot taken it could never be removed.
+/// The learner appeared after the join took the lock, and could never be removed while the lock is held.
 #[test]
 fn a_foreign_learner_ends_a_join_that_has_added_nobody() {
     let mut stray = learner(9, false);
@@ -289,7 +289,7 @@ fn a_foreign_learner_ends_a_join_that_has_added_nobody() {
     );
 }
 
-/// Its disk was lost after the authorities were made: the slot is given back, so that they can be made again.
+/// Its disk was lost after the CAs were created. The lock is released so that they can be created again.
 #[test]
 fn a_founder_that_comes_back_empty_begins_anew() {
     type Row = (&'static str, fn(&mut NodeFacts), bool);
@@ -337,7 +337,7 @@ fn a_founder_that_comes_back_empty_begins_anew() {
 
 #[test]
 fn a_second_cluster_is_never_formed() {
-    // The first one is on record but cannot be seen.
+    // The cluster is on record but cannot be observed.
     let mut facts = healthy(3);
     facts.etcd = EtcdFacts::default();
     facts.nodes.insert(name("n4"), prepared_node());

@@ -1,18 +1,17 @@
-//! The only arithmetic on voters in the whole project.
+//! All of the project's arithmetic on voters.
 
-/// Voters that must agree.
+/// How many voters must agree.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// How many more voters may be lost before the cluster stops. Negative: it has stopped, and that many must come back.
+/// How many more voters may fail before the quorum is lost. If it is negative, that many must return to regain it.
 pub fn tolerance(voters: usize, healthy: usize) -> i64 {
     healthy as i64 - quorum(voters) as i64
 }
 
-/// Whether the cluster keeps its quorum once a newcomer votes, if the newcomer is dead.
-/// From one voter to two nothing can be assumed of the newcomer; there the promotion itself, which etcd refuses
-/// unless the learner runs and is in sync, is the proof.
+/// Whether the cluster keeps its quorum if a new voter dies at once. From one voter to two that is impossible, and the safeguard is that
+/// etcd only promotes a learner that runs and is in sync.
 pub fn can_add(voters: usize, healthy: usize) -> bool {
     match voters {
         0 => false,
@@ -26,7 +25,7 @@ pub fn can_remove(voters: usize, healthy_others: usize) -> bool {
     voters > 1 && healthy_others >= quorum(voters - 1)
 }
 
-/// Whether they are fewer than half: the others may then take them for lost, and not themselves.
+/// Whether `some` are fewer than half, so that the rest can safely treat them as lost.
 pub fn is_minority(some: usize, all: usize) -> bool {
     some < all.div_ceil(2)
 }
@@ -37,11 +36,11 @@ pub enum Replacement {
     RemoveFirst,
 }
 
-/// Which half of a replacement goes first: the one that leaves more tolerance if the newcomer turns out to be dead. Where both leave
-/// the same, a voter that serves stays until the other one does. `healthy_others` does not count the old one.
+/// Which half of a replacement goes first: the one that leaves more fault tolerance if the new member dies. On a tie the join goes
+/// first. `healthy_others` does not count the old member.
 pub fn replacement(voters: usize, healthy_others: usize, old_healthy: bool) -> Replacement {
     if !can_remove(voters, healthy_others) {
-        return Replacement::JoinFirst; // the only way there may be
+        return Replacement::JoinFirst; // a removal would lose the quorum
     }
     let joined = tolerance(voters + 1, healthy_others + usize::from(old_healthy));
     let removed = tolerance(voters - 1, healthy_others);
@@ -87,9 +86,9 @@ mod tests {
             (1, 1, true),  // etcd promotes only a running learner in sync
             (1, 0, false),
             (2, 2, true),  // 3 voters need 2
-            (2, 1, false), // one dead of two: no quorum now
+            (2, 1, false), // one of two is dead, so there is no quorum
             (3, 3, true),  // 4 voters need 3
-            (3, 2, false), // a dead newcomer would leave 2 of 4
+            (3, 2, false), // a dead new voter would leave 2 of 4
             (4, 4, true),
             (4, 3, true), // 5 voters need 3
             (5, 5, true),
@@ -111,9 +110,9 @@ mod tests {
         for (voters, healthy_others, old_healthy, first) in [
             (1, 0, true, JoinFirst), // the last one is never removed first
             (2, 1, true, JoinFirst),
-            (2, 1, false, RemoveFirst), // 3 voters with the newcomer dead would have 1
+            (2, 1, false, RemoveFirst), // joining first could leave 1 of 3
             (3, 2, true, JoinFirst),
-            (3, 2, false, RemoveFirst), // 4 voters with 1 dead and the newcomer dying: 2 of 4
+            (3, 2, false, RemoveFirst), // joining first could leave 2 of 4
             (3, 1, true, JoinFirst),    // removal would leave 1 of 2
             (4, 3, true, JoinFirst),
             (4, 3, false, RemoveFirst),

@@ -2,7 +2,7 @@ use super::*;
 use crate::model::*;
 use crate::testing::*;
 
-/// One row a rule: what is changed in a healthy cluster of three, and what must speak against adding.
+/// Each row has a change to a healthy cluster of three, and the blocker that it must cause.
 #[test]
 fn each_rule_speaks() {
     type Row = (&'static str, fn(&mut Facts), fn(&WaitingOn) -> bool);
@@ -110,7 +110,7 @@ fn each_rule_speaks() {
     }
 }
 
-/// As above, against removing the third member of a healthy cluster of three; the rules look at the second.
+/// The third member is the one to remove, and most rows break the second.
 #[test]
 fn each_rule_speaks_against_removing() {
     type Row = (&'static str, fn(&mut Facts), fn(&WaitingOn) -> bool);
@@ -224,13 +224,13 @@ fn a_member_may_go_if_the_others_can_do_without_it() {
     let mut facts = healthy(3);
     let third = members_mut(&mut facts)[2].clone();
     assert_eq!(removal_blockers(&facts, &third, NOW), vec![]);
-    // A dead one while the others are well, without the stability that it has ended itself.
+    // A dead member can be removed without waiting for stability, which its own failure has ended.
     members_mut(&mut facts)[2].health = Observed::Unknown;
     facts.etcd.stable_since = None;
     let dead = members_mut(&mut facts)[2].clone();
     assert_eq!(removal_blockers(&facts, &dead, NOW), vec![]);
     assert!(can_stop(facts.members(), &dead));
-    // Two of five are dead: one after the other.
+    // Two of five are dead, and can be removed one after the other.
     let mut facts = healthy(5);
     members_mut(&mut facts)[3].health = Observed::Unknown;
     members_mut(&mut facts)[4].health = Observed::Unknown;
@@ -238,7 +238,7 @@ fn a_member_may_go_if_the_others_can_do_without_it() {
     assert_eq!(removal_blockers(&facts, &dead, NOW), vec![]);
     let living = members_mut(&mut facts)[1].clone();
     assert!(!removal_blockers(&facts, &living, NOW).is_empty());
-    // Of two, the one that stays cannot decide alone before the other is off the list.
+    // With two voters, the remaining one has no quorum until the other is removed.
     let mut facts = healthy(2);
     let second = members_mut(&mut facts)[1].clone();
     assert_eq!(removal_blockers(&facts, &second, NOW), vec![]);
@@ -260,7 +260,7 @@ fn a_single_voter_need_not_wait() {
     assert_eq!(addition_blockers(&facts, &joiner(), NOW), vec![]);
 }
 
-/// It serves as before, and may leave.
+/// The member still serves, and can be removed.
 #[test]
 fn a_large_database_holds_up_joins_only() {
     let mut facts = healthy(3);

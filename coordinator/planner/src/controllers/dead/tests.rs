@@ -1,4 +1,4 @@
-//! One row a rule: each is broken in an otherwise dead node, and has to speak.
+//! Each table row breaks one rule for an otherwise dead node, and expects that rule's reason.
 
 use super::*;
 use crate::model::*;
@@ -6,7 +6,7 @@ use crate::testing::*;
 
 const AFTER: u64 = 15_000;
 
-/// Control planes n1 to n3, workers n4 and n5; nothing is wrong.
+/// A healthy cluster with control planes n1 to n3 and workers n4 and n5.
 fn cluster() -> (Facts, Intent) {
     let mut intent = intent(3);
     intent.distribution = Distribution::Kubeadm;
@@ -177,7 +177,7 @@ fn several_are_tainted_as_long_as_they_are_a_minority() {
         .push(running_via("n1", taint("n3").kind(), "n3"));
     facts.out_of_service.insert(name("n3"), out());
     assert_eq!(next(&facts, &intent, NOW).steps, [taint("n5")]);
-    // One that is out of service already counts as well.
+    // A node that is already out of service counts as silent too.
     facts.out_of_service.insert(name("n4"), out());
     let dead = next(&facts, &intent, NOW);
     assert!(dead.steps.is_empty(), "{dead:?}");
@@ -190,7 +190,7 @@ fn out() -> OutOfService {
     }
 }
 
-/// Its last report is not old enough to be forgotten, and is no proof that it can be asked.
+/// A recent report from a control plane does not prove that it can still run a step.
 #[test]
 fn nobody_is_asked_who_is_silent() {
     let (mut facts, intent) = cluster();

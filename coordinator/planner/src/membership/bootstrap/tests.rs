@@ -4,7 +4,7 @@ use crate::model::*;
 use crate::round;
 use crate::testing::*;
 
-/// Silent for longer than an agent needs to find a coordinator that was restarted.
+/// A node that has been silent for longer than an agent needs to reconnect to a restarted coordinator.
 fn away() -> NodeFacts {
     NodeFacts {
         heard: Time(0),
@@ -12,7 +12,7 @@ fn away() -> NodeFacts {
     }
 }
 
-/// An installed machine that bears nothing of the cluster.
+/// An installed machine that holds nothing of the cluster.
 fn empty() -> NodeFacts {
     let mut node = fresh_node();
     node.marks = Observed::Known(Marks {
@@ -23,7 +23,7 @@ fn empty() -> NodeFacts {
     node
 }
 
-/// The first of three is here, the others are away.
+/// Three nodes, of which only the first is reachable.
 fn first(node: NodeFacts, founder: Option<&str>, may_hold: &[&str]) -> Facts {
     let nodes = [
         (name("n1"), node),
@@ -38,7 +38,7 @@ fn first(node: NodeFacts, founder: Option<&str>, may_hold: &[&str]) -> Facts {
     }
 }
 
-/// What holds the slot while the first one forms the cluster.
+/// The membership lock while the first node bootstraps.
 fn forming() -> Change {
     lock(ChangeKind::Found, 1)
 }
@@ -52,13 +52,13 @@ fn next(facts: &Facts) -> Membership {
     membership::next(facts, &intent(3), NOW)
 }
 
-/// The first one was reinstalled, and the coordinator restored from a backup of before the others had joined.
+/// The first node was reinstalled, and the coordinator was restored from a backup that predates the other joins.
 #[test]
 fn silence_does_not_let_anybody_form_anew_what_others_may_hold() {
     let silent = |of: &str| WaitingOn::MayHoldData(name(of));
     let lost = WaitingOn::BootstrapDataLost(name("n1"));
     let unprepared = WaitingOn::NotPrepared(name("n1"));
-    // founder on record, who may hold the cluster, whether it is formed, what is waited for
+    // recorded bootstrap node, possible data holders, whether the CAs are created, expected waits
     for (founder, may_hold, forms, waits) in [
         (None, vec![], true, vec![]),
         (Some("n1"), vec![], true, vec![unprepared]),
@@ -70,7 +70,7 @@ fn silence_does_not_let_anybody_form_anew_what_others_may_hold() {
             false,
             vec![silent("n2"), silent("n3")],
         ),
-        // Had formed it by the time of the backup: that it is empty now says nothing of others.
+        // It had bootstrapped before the backup, so others may have joined although it is empty now.
         (Some("n1"), vec!["n1"], false, vec![lost.clone()]),
         (
             Some("n1"),
@@ -78,9 +78,9 @@ fn silence_does_not_let_anybody_form_anew_what_others_may_hold() {
             false,
             vec![lost, silent("n2")],
         ),
-        // Not a node of the file any more.
+        // The node is no longer in the cluster file.
         (None, vec!["n4"], false, vec![silent("n4")]),
-        // Nobody is given up while one that is here may hold it.
+        // No node is reported while a connected one may hold the cluster.
         (None, vec!["n1", "n2"], false, vec![]),
     ] {
         let facts = first(empty(), founder, &may_hold);
@@ -127,7 +127,7 @@ fn a_member_tells_that_it_holds_nothing() {
     assert!(!holds_nothing(&stopped), "its etcd is down");
 }
 
-/// The backup was made while it formed the cluster.
+/// The backup was taken during the bootstrap.
 #[test]
 fn a_founder_that_is_gone_holds_the_slot_until_others_are_seen_to_have_joined() {
     let mut facts = first(away(), Some("n1"), &[]);
@@ -138,7 +138,7 @@ fn a_founder_that_is_gone_holds_the_slot_until_others_are_seen_to_have_joined() 
     assert_eq!(next(&facts), Membership::Complete(name("n1")));
 }
 
-/// The power went while it formed the cluster, and was back too late for the order: its etcd serves by itself.
+/// A power failure interrupted the bootstrap and outlasted its order. etcd started again by itself.
 #[test]
 fn what_was_cut_short_is_done_again_though_etcd_serves() {
     let mut facts = healthy(1);

@@ -1,5 +1,5 @@
-//! A row a case of what is nobody's.
-// A test that matches one variant fails on all others, new ones too.
+//! Orphaned members and Node objects.
+// A wildcard arm fails the test, which is also right for new variants.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 mod silent;
@@ -13,7 +13,7 @@ use crate::testing::*;
 
 const STRAY: usize = 7;
 
-/// Of no node of the file.
+/// A member that belongs to no node of the cluster file.
 fn stray(learner: bool, started: bool, age_ms: u64) -> Member {
     Member {
         learner,
@@ -37,7 +37,7 @@ fn given_up(intent: &mut Intent) {
     }));
 }
 
-/// What is begun: of whom, whether only an unstarted one may go, and whether it votes.
+/// The removal that begins: its kind, the member, whether the member must be unstarted, and whether it votes.
 fn begun(facts: &Facts, intent: &Intent) -> Option<(ChangeKind, u64, bool, bool)> {
     match round::next(facts, intent, NOW).membership {
         Membership::Begin(
@@ -59,7 +59,7 @@ fn members_of_no_node() {
     const YOUNG: u64 = AFTER_MS - 1;
     let id = STRAY as u64;
     let gone = |voter| Some((ChangeKind::DropStray, id, true, voter));
-    // voters of the file, how many of them answer, the stray one: learner, started, age; what is begun
+    // listed voters, how many of them respond, the orphan (learner, started, age), the expected removal
     for (voters, answer, (learner, started, age), expected) in [
         (3, 3, (true, false, OLD), gone(false)),
         (3, 3, (true, false, YOUNG), None), // somebody may be about to start it
@@ -67,9 +67,9 @@ fn members_of_no_node() {
         (3, 3, (false, false, OLD), gone(true)),
         (3, 3, (false, false, YOUNG), None),
         (3, 3, (false, true, OLD), None),        // never by itself
-        (3, 2, (false, false, OLD), gone(true)), // it only takes tolerance away
+        (3, 2, (false, false, OLD), gone(true)), // it only reduces the fault tolerance
         (3, 1, (false, false, OLD), None),       // nobody could decide it
-        (3, 2, (true, false, OLD), gone(false)), // a learner costs no quorum
+        (3, 2, (true, false, OLD), gone(false)), // a learner does not count for the quorum
         (1, 1, (true, false, OLD), gone(false)),
     ] {
         let mut facts = with(voters, stray(learner, started, age));
@@ -89,7 +89,7 @@ fn on_the_operators_word_any_member_goes_that_is_not_needed() {
         (3, 3, false, gone(true)),
         (3, 3, true, gone(false)),
         (3, 2, false, gone(true)),
-        (3, 1, false, None), // 1 of the 3 that would stay
+        (3, 1, false, None), // only 1 of the 3 remaining voters responds
     ] {
         let mut facts = with(voters, stray(learner, true, 0));
         for member in members_mut(&mut facts).iter_mut().take(voters).skip(answer) {
@@ -99,7 +99,7 @@ fn on_the_operators_word_any_member_goes_that_is_not_needed() {
         given_up(&mut wish);
         assert_eq!(begun(&facts, &wish), expected, "{answer} of {voters}");
     }
-    // Also one that leads: it is asked to hand over by whoever removes it.
+    // A leader is removed too. The agent that removes it transfers the leadership first.
     let mut facts = with(3, stray(false, true, 0));
     for member in members_mut(&mut facts).iter_mut().take(3) {
         if let Observed::Known(health) = &mut member.health {
@@ -111,7 +111,7 @@ fn on_the_operators_word_any_member_goes_that_is_not_needed() {
     assert_eq!(begun(&facts, &wish), gone(true));
 }
 
-/// Begun after the backup that the coordinator was restored from, by the one before it.
+/// The previous coordinator began the join after the backup from which this one was restored.
 #[test]
 fn a_join_that_is_not_on_record_is_taken_up_where_the_node_runs() {
     let mut facts = with(2, learner(3, true));
@@ -133,7 +133,7 @@ fn a_join_that_is_not_on_record_is_taken_up_where_the_node_runs() {
     assert_eq!(takes_up(&facts), None, "whether it runs is not known");
 }
 
-/// The last voter, or the one that decides, is no orphan whatever the word says.
+/// The last voter is not removed, even at the operator's request.
 #[test]
 fn a_word_never_costs_the_quorum() {
     let mut facts = with(1, stray(false, true, 0));
@@ -189,7 +189,7 @@ fn an_unstarted_voter_of_a_node_of_the_file_is_dropped_where_its_agent_sees_no_e
     }
 }
 
-/// It would not look whether the member has started meanwhile.
+/// An old agent would not check whether the member has started meanwhile.
 #[test]
 fn an_agent_that_is_too_old_removes_nothing_by_itself() {
     let old = |facts: &mut Facts| {
@@ -200,7 +200,7 @@ fn an_agent_that_is_too_old_removes_nothing_by_itself() {
     let mut facts = with(3, stray(false, false, AFTER_MS));
     old(&mut facts);
     assert_eq!(begun(&facts, &intent(3)), None);
-    // On the operator's word it may have started.
+    // At the operator's request a started member may be removed too.
     let mut wish = intent(3);
     given_up(&mut wish);
     assert!(begun(&facts, &wish).is_some());
@@ -213,7 +213,7 @@ fn an_agent_that_is_too_old_removes_nothing_by_itself() {
     assert_eq!(steps(&facts, &wish, NOW), []);
 }
 
-/// The slot is given back when the member is gone, or when it is not to go any more.
+/// The lock is released when the member is gone, or should no longer be removed.
 #[test]
 fn a_removal_that_has_begun() {
     let slot = Some(Change {
@@ -267,7 +267,6 @@ fn a_removal_that_has_begun() {
     assert!(matches!(round.outcome, Outcome::Stuck(_)), "{round:?}");
 }
 
-/// The same for what is left of a node of the file.
 #[test]
 fn a_ghost_that_cannot_be_removed_gives_the_slot_back() {
     let mut facts = healthy(3);
@@ -282,7 +281,7 @@ fn a_ghost_that_cannot_be_removed_gives_the_slot_back() {
     assert_eq!(next(&facts), Membership::Release(name("n3")));
 }
 
-/// Of a join whose node is dead: the cluster's members are not asked again and again without a pause, and never given up.
+/// The removal is retried with backoff, and is never given up.
 #[test]
 fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
     let mut facts = with(3, learner(4, true));
@@ -331,10 +330,10 @@ fn node_objects_of_no_node() {
     for (stranger, node, goes) in [
         (object(false, false, AFTER_MS), "gone", true),
         (object(false, false, AFTER_MS - 1), "gone", false),
-        (object(false, true, AFTER_MS), "gone", false), // its pods may run on
+        (object(false, true, AFTER_MS), "gone", false), // its pods may still run
         (object(true, true, AFTER_MS), "gone", false),
         (object(true, false, AFTER_MS), "gone", false),
-        (object(false, false, AFTER_MS), "n2", false), // of the file
+        (object(false, false, AFTER_MS), "n2", false), // it is in the cluster file
     ] {
         let (mut facts, mut wish) = (healthy(3), intent(3));
         wish.distribution = Distribution::Kubeadm;

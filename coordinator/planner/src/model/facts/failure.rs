@@ -1,9 +1,9 @@
-//! What has failed, and how often it is tried.
+//! Step failures, and when to stop retrying.
 
 use crate::model::{Has, NodeName, StepKind, Time};
 use serde::{Deserialize, Serialize};
 
-/// What failed before, in this operation.
+/// The failed attempts of one step in the current operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Trouble {
     pub subject: NodeName,
@@ -11,7 +11,7 @@ pub struct Trouble {
     pub attempts: u32,
     pub last_error: String,
     pub retry_at: Time,
-    /// Trying again cannot help.
+    /// A retry cannot succeed.
     pub permanent: bool,
 }
 

@@ -1,25 +1,24 @@
-//! What silence says of a node: nothing, before whoever listens has listened for long enough.
+//! When a silent node counts as unreachable.
 //!
-//! Agents look for a coordinator that was restarted for some seconds, those of the last release for up to half a minute, and all that it
-//! knows of those that have not come yet is that there was nobody to hear them.
+//! Agents take some seconds to reconnect to a restarted coordinator, and those of the previous release up to half a minute. Until then
+//! their silence says nothing about their nodes.
 
 use super::NodeFacts;
 use crate::model::Time;
 
-/// An agent of the last release that has lost its coordinator dials again within 30 s; some time more is for the session and its first
-/// report.
+/// An agent of the previous release redials within 30 s. The rest is for its session and its first report.
 pub const RECONNECT_WITHIN_MS: u64 = 35_000;
-/// From when one that was heard before is away, so that others go on without it. At rest agents speak every 15 s, so that much silence is
-/// none when an operation begins; and a line that was cut for ten seconds carries again after thirteen.
+/// After this much silence, operations go on without the node. At rest agents report every 15 s, so that much silence is normal when an
+/// operation begins. A connection that was cut for 10 s recovers after 13 s.
 pub const UNREACHABLE_AFTER_MS: u64 = 20_000;
 
 impl NodeFacts {
-    /// Whether it has been silent for this long, as far as can be told.
+    /// Whether the node is known to have been silent for this long.
     pub fn is_silent(&self, ms: u64, now: Time) -> bool {
         !self.connected && self.reconnect_grace_ms(now) == 0 && now.since(self.heard) >= ms
     }
 
-    /// For how long it may still be on its way back to a coordinator that was restarted.
+    /// How much longer its agent may take to reconnect to a restarted coordinator.
     pub fn reconnect_grace_ms(&self, now: Time) -> u64 {
         match self.met {
             true => 0,
@@ -27,7 +26,7 @@ impl NodeFacts {
         }
     }
 
-    /// Neither here nor away: whatever depends on which of the two waits for it.
+    /// Whether the node is disconnected but not yet unreachable. Decisions that depend on the difference wait.
     pub fn is_awaited(&self, now: Time) -> bool {
         self.enrolled && !self.connected && !self.is_silent(UNREACHABLE_AFTER_MS, now)
     }
@@ -40,7 +39,7 @@ mod tests {
 
     #[test]
     fn silence_counts_once_an_agent_could_have_returned() {
-        // connected, met since the coordinator's start, silent for so long; whether 8 s of silence are told, whether it is awaited
+        // connected, seen since the coordinator started, silence; expected: silent for 8 s, awaited
         for (connected, met, ms, silent, awaited) in [
             (true, true, 60_000, false, false),
             (false, true, 7_999, false, true),

@@ -4,43 +4,43 @@ use crate::model::Address;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Of a rollback: whoever was told of the new address was told a moment ago, and its connections are seen.
+/// A rollback soaks only briefly: clients learned the new address a moment ago, and their connections are visible.
 const ROLLBACK_SOAK_MS: u64 = 5_000;
 
-/// A change of the endpoint or of the names under way. Without `other` only names change, or strays are brought back in line.
+/// A change of the endpoint. Without `other` it only changes SANs or repairs outdated references.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
     pub target: Address,
-    /// The address that goes at the end.
+    /// The old address, which is dropped at the end.
     pub other: Option<Address>,
     pub stage: Stage,
-    /// Names that go at the end, besides the other address.
+    /// Additional names that are dropped at the end.
     pub drop: BTreeSet<String>,
-    /// How long nothing may dial the other address before it is dropped.
+    /// How long the old address must be unused before it is dropped.
     pub soak_ms: u64,
-    /// The operator's word: nodes that are down are not waited for.
+    /// The operator has chosen not to wait for unreachable nodes.
     pub without_absent: bool,
-    /// The operator's word: the rest of the soak is not waited for.
+    /// The operator has chosen to skip the rest of the soak.
     pub hurry: bool,
     pub rolling_back: bool,
-    /// Whether each address is a load balancer of somebody else's.
+    /// Whether the target, and the old address, is an external load balancer.
     pub external: bool,
     pub other_external: bool,
 }
 
-/// How far a rotation may go now. Entered durably, one after the other; what is to be done in it is decided from what is observed.
+/// The stages of a rotation, in order. Each is persisted before its steps start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stage {
-    /// All members serve certificates for both addresses, and the new one is proven to lead here.
+    /// All control planes get certificates for both addresses, and the new address is probed.
     Accept,
-    /// Every place that carries the address gets the new one.
+    /// Every endpoint reference gets the new address.
     Switch,
-    /// Nothing dials the old one any more, for a while. The last stage that can be rolled back.
+    /// The old address must stay unused for a while. This is the last stage that can be rolled back.
     Soak,
-    /// Certificates lose the old name.
+    /// The old name is removed from the certificates.
     Drop,
-    /// Load balancers lose the old front end.
+    /// The old frontend is removed from the load balancers.
     Retire,
 }
 
@@ -57,7 +57,7 @@ impl Stage {
 }
 
 impl Rotation {
-    /// The same the other way round; from before the switch only the drop is left.
+    /// The rollback of this rotation, if it is still possible. Before the switch, a rollback only has to drop the new name.
     pub fn reversed(&self) -> Option<Rotation> {
         let back = self.other.clone()?;
         let stage = match self.stage {
@@ -70,7 +70,7 @@ impl Rotation {
             other: Some(self.target.clone()),
             stage,
             rolling_back: !self.rolling_back,
-            // What was said was said of the other address.
+            // The operator's overrides applied to the other direction.
             hurry: false,
             without_absent: false,
             soak_ms: self.soak_ms.min(ROLLBACK_SOAK_MS),

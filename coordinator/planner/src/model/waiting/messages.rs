@@ -1,4 +1,4 @@
-//! What is waited for, as people read it.
+//! The message for each reason to wait.
 
 use super::{Role, Signal, WaitingOn};
 use crate::model::node::Skill;

@@ -18,7 +18,7 @@ fn drill(part: Part, node: &str) -> Drill {
     }
 }
 
-/// Three members behind two load balancers, reached by a name.
+/// Three members behind two load balancers, with a DNS name as the endpoint.
 fn cluster() -> (Facts, Intent) {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::Managed;
@@ -46,7 +46,7 @@ fn cluster() -> (Facts, Intent) {
 
 type Edit = fn(&mut Facts, &mut Intent);
 
-/// One row a rule: what is different, the drill, and what speaks against it.
+/// Each row has a change to the cluster, the drill, and the expected blockers.
 #[test]
 fn what_speaks_against_a_drill() {
     use Part::{ControlPlane, LoadBalancer, Node, Pod};
@@ -72,7 +72,7 @@ fn what_speaks_against_a_drill() {
         (|_, _| {}, ControlPlane, "n1", vec![]),
         (|_, _| {}, LoadBalancer, "n7", vec![]),
         (|_, _| {}, Node, "n1", vec![]),
-        // With one of three down already.
+        // One of the three members is already down.
         (
             dead,
             ControlPlane,
@@ -80,7 +80,7 @@ fn what_speaks_against_a_drill() {
             vec![down("n1", 1), silent.clone()],
         ),
         (dead, Node, "n1", vec![down("n1", 1), silent.clone()]),
-        // The one that is down costs no quorum; the cluster is not well all the same.
+        // Taking down the failed member costs no quorum, but the cluster is still unhealthy.
         (dead, ControlPlane, "n2", vec![silent.clone()]),
         (dead, LoadBalancer, "n7", vec![silent.clone()]),
         (dead, Pod, "n3", vec![silent]),
@@ -140,7 +140,7 @@ fn what_speaks_against_a_drill() {
         let drill = drill(part, node);
         let found = against(&facts, &intent, &drill);
         assert_eq!(found, expected, "row {row}: {part:?} of {node}");
-        // The operator's word lifts what costs only time, and nothing else.
+        // Accepting downtime overrides the availability checks and no others.
         let accepted = Drill {
             accept_downtime: true,
             ..drill
@@ -178,12 +178,11 @@ fn the_leader_goes_and_a_follower_measures() {
     let leader = hardest(&facts, &intent);
     assert_eq!(leader, Some(name("n2")));
     assert_eq!(observer(&facts, &intent, leader.as_ref()), Some(name("n1")));
-    // Of those that stay, the one that does not lead.
+    // A follower is preferred.
     let of_first = observer(&facts, &intent, Some(&name("n1")));
     assert_eq!(of_first, Some(name("n3")));
 }
 
-/// What is done next, by what is done and what runs.
 #[test]
 fn in_order_and_once() {
     let measure = SideStep::Measure {
@@ -212,7 +211,7 @@ fn in_order_and_once() {
         Option<&'a SideStep>,
         bool,
     );
-    // running, failed; answered, returned, measured; the step, and whether it is over
+    // running steps, failed steps, [answered, returned, measured], the expected step, whether the drill is complete
     let table: [Row<'_>; 11] = [
         (&[], &[], [false; 3], Some(&measure), false),
         (&[m], &[], [false; 3], None, false),
@@ -249,7 +248,7 @@ fn in_order_and_once() {
     }
 }
 
-/// Whatever has changed since the operator looked holds it back; what never begins ends.
+/// A change since the request blocks the drill, and a drill that cannot start ends.
 #[test]
 fn looks_again_before_anything_goes_down() {
     let (mut facts, mut intent) = cluster();
@@ -267,7 +266,7 @@ fn looks_again_before_anything_goes_down() {
     let held = drill.next(context(&facts, &intent, NOW));
     assert!(held.steps.is_empty() && !held.is_complete(), "{held:?}");
 
-    // Storage is asked before a whole node goes, and its no holds.
+    // The storage check runs before a whole node is taken down.
     let (facts, _) = cluster();
     intent.storage = true;
     let node = Drill {

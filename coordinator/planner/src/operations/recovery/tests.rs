@@ -15,7 +15,7 @@ fn recovery() -> Recovery {
     }
 }
 
-/// Three members, of which the third is away and nobody has a quorum.
+/// Three members without a quorum. The third is unreachable.
 fn lost() -> Facts {
     let mut facts = healthy(3);
     facts.etcd.list = MemberList::Unknown;

@@ -1,5 +1,5 @@
-//! A removal, step by step, and what holds it up.
-// A test that matches one variant fails on all others, new ones too.
+//! The stages of a removal, and what blocks them.
+// A wildcard arm fails the test, which is also right for new variants.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 mod balancer;
@@ -15,7 +15,7 @@ use crate::model::*;
 use crate::testing::*;
 use crate::{predict, round};
 
-/// Three members behind a load balancer that has these, and the third leaves.
+/// Three control planes behind a load balancer with these backends. The third is being removed.
 fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, Intent) {
     let mut facts = healthy(3);
     facts.formed = true;
@@ -91,7 +91,7 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     );
     facts.out_since = Some(Time(NOW.0 - CONNECTIONS_END_MS));
     assert_eq!(steps(&facts, &wish), [StepKind::StopServing]);
-    // It answers its last clients, who would see errors without its etcd.
+    // It is still answering its last clients, which would see errors without its etcd member.
     let stopping = running("n3", StepKind::StopServing);
     facts.running = vec![stopping].into();
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
@@ -109,7 +109,7 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     node_mut(&mut facts, "n3").marks = Observed::Known(Marks::default());
     assert_eq!(steps(&facts, &wish), [StepKind::DeleteNode]);
     removal_mut(&mut wish).deleted = true;
-    // Another member remembers labels of the one that is gone.
+    // Another control plane has a marker for the removed node's labels.
     markers_mut(node_mut(&mut facts, "n2"))
         .configured
         .insert(name("n3"), Default::default());
@@ -122,7 +122,7 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     assert!(decide(&facts, &wish, NOW).is_complete());
 }
 
-/// It died with its new vote, and its join holds the slot until it serves.
+/// The node died just after its promotion, and its join holds the lock until it serves.
 #[test]
 fn a_join_ends_when_its_node_is_given_up() {
     let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
@@ -144,7 +144,7 @@ fn a_join_ends_when_its_node_is_given_up() {
     assert!(removes(&facts, &wish));
 }
 
-/// One that was never promoted and that no join owns, such as somebody made by hand.
+/// The learner belongs to no join, for example because it was added by hand.
 #[test]
 fn a_node_leaves_with_its_learner() {
     let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
@@ -160,7 +160,7 @@ fn a_node_leaves_with_its_learner() {
     assert!(removed, "{membership:?}");
 }
 
-/// One row a thing that is not known or not so: nothing is done to the node then.
+/// In each row one precondition is unknown or false, and no step starts.
 #[test]
 fn whatever_is_not_known_is_waited_for() {
     type Row = (&'static str, fn(&mut Facts, &mut Intent));
@@ -264,14 +264,14 @@ fn the_slot_is_given_back_when_the_word_is_gone_or_etcd_refuses_for_good() {
     let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
     facts.change = Some(lock(ChangeKind::Leave, 3));
     let membership = |facts: &Facts, wish: &Intent| round::next(facts, wish, NOW).membership;
-    // It runs again.
+    // The member is running again.
     assert_eq!(membership(&facts, &wish), Membership::Release(name("n3")));
     node_mut(&mut facts, "n3").etcd_running = Observed::Known(false);
     assert!(matches!(
         membership(&facts, &wish),
         Membership::Continue(MembershipStep::Remove { member: 3, .. })
     ));
-    // The rules are asked again before each try.
+    // The rules are checked before each attempt.
     let mut unwell = facts.clone();
     members_mut(&mut unwell)[1].health = Observed::Unknown;
     assert!(matches!(membership(&unwell, &wish), Membership::Wait(_)));
@@ -293,7 +293,7 @@ fn the_slot_is_given_back_when_the_word_is_gone_or_etcd_refuses_for_good() {
     assert_eq!(membership(&facts, &wish), Membership::Release(name("n3")));
 }
 
-/// A founder that was reinstalled has none of its marks; it joins what it once formed.
+/// A reinstalled bootstrap node has no markers, and joins like any other node.
 #[test]
 fn nobody_forms_a_cluster_again_that_a_node_has_left() {
     let mut facts = healthy(3);
@@ -309,7 +309,7 @@ fn nobody_forms_a_cluster_again_that_a_node_has_left() {
     assert!(!kinds.contains(&StepKind::CreateAuthority), "{kinds:?}");
     assert!(kinds.contains(&StepKind::Prepare), "{kinds:?}");
     assert_eq!(stages.iter().filter_map(|it| it.voters).max(), Some(3));
-    // Nor while nobody tells who is a member.
+    // The same holds while the member list is unknown.
     facts.etcd.list = MemberList::Unknown;
     let round = round::next(&facts, &wish, NOW);
     assert!(matches!(round.membership, Membership::Wait(_)));

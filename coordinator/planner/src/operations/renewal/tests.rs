@@ -1,4 +1,4 @@
-//! Renewals whose orders fail, and those that come too late.
+//! Renewals, including failed steps and expired certificates.
 
 use crate::model::*;
 use crate::round;
@@ -69,7 +69,7 @@ fn new_files_alone_are_no_renewal() {
     assert_eq!((decision.steps, decision.advance), (again, None));
 }
 
-/// Three members whose certificates were issued at 99 s and have ended; nobody tells who is a member.
+/// Three control planes whose certificates were issued at 99 s and have expired. The member list is unknown.
 fn ended() -> (Facts, Intent) {
     let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
     facts.etcd.list = MemberList::Unknown;
@@ -84,7 +84,7 @@ fn ended() -> (Facts, Intent) {
 #[test]
 fn members_whose_certificates_have_ended_do_not_wait_for_each_other() {
     let (mut facts, intent) = ended();
-    // Only the first is alone with its new ones.
+    // Only the first renewed node lacks a quorum.
     for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
         let decision = decide(&facts, &intent, NOW);
         let step = SideStep::Renew { node: name(node) };
@@ -102,7 +102,7 @@ fn members_whose_certificates_have_ended_do_not_wait_for_each_other() {
     assert!(decide(&facts, &intent, NOW).is_complete());
 }
 
-/// Its disk is full, say: two of three serve without it.
+/// For example, its disk is full. The other two can serve without it.
 #[test]
 fn one_that_cannot_be_renewed_does_not_keep_the_others_from_serving() {
     let (mut facts, intent) = ended();
@@ -119,7 +119,7 @@ fn one_that_cannot_be_renewed_does_not_keep_the_others_from_serving() {
     assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
 }
 
-/// Only what is seen to have ended counts, and it goes ahead of those that would wait for it.
+/// Only an observed expiry counts, and such a node goes before those that would wait for it.
 #[test]
 fn whoever_still_serves_waits_for_the_others() {
     let step = |facts: &Facts, intent: &Intent| {
@@ -136,7 +136,7 @@ fn whoever_still_serves_waits_for_the_others() {
     let wait = WaitingOn::ApiNotReady(name("n2"));
     assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
 
-    // By our clock all have ended, which is wrong: the first one serves.
+    // The coordinator's clock is wrong: it says that all have expired, but the first one serves.
     let (mut facts, intent) = ended();
     facts.etcd.list = healthy(3).etcd.list;
     for node in facts.nodes.values_mut() {

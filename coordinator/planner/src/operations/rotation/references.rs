@@ -62,7 +62,7 @@ fn objects_are_current(objects: &ObjectFacts, intent: &Intent) -> bool {
         && (objects.proxy.is_empty() || objects.proxy == wanted)
 }
 
-/// Some take cluster-info away, as it is readable by everybody. Then there is nothing that could be signed either.
+/// Some operators delete cluster-info because it is world-readable. Then there is nothing to sign either.
 pub fn has_info(objects: &ObjectFacts) -> bool {
     !objects.info.is_empty() || objects.info_signed
 }
@@ -135,7 +135,7 @@ impl Rollout for Workers {
     }
 }
 
-/// A pod without a mark is as kubeadm made it: right until the endpoint first moves, and on a node that was away then.
+/// A pod without a recorded address is as kubeadm created it. It is outdated once the endpoint moves, or if its node missed a rotation.
 fn proxy_is_outdated(
     facts: &Facts,
     intent: &Intent,

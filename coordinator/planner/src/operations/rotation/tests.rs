@@ -1,5 +1,5 @@
-//! Rotations of a Kubernetes cluster over predicted facts, and what must hold in every round.
-// A test that matches one variant fails on all others, new ones too.
+//! Rotations of a Kubernetes cluster, on given and on predicted facts.
+// A wildcard arm fails the test, which is also right for new variants.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 mod missing_parts;
@@ -27,7 +27,7 @@ fn rotation_mut(intent: &mut Intent) -> &mut Rotation {
     rotation
 }
 
-/// Three control planes and workers from n4 on, all at the first one's address; the rotation has just begun.
+/// Three control planes, and workers from n4 on. All use the first node's address, and the rotation has just begun.
 fn cluster(workers: usize) -> (Facts, Intent) {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.distribution = Distribution::Kubeadm;
@@ -95,7 +95,7 @@ fn accept_prove_switch_drop_in_this_order() {
         (StepKind::SetCarriers, 2),
         (StepKind::RestartProxies, 1),
         (StepKind::RestartProxies, 1),
-        // The first master keeps its own name. The objects lose it beside the first of the others.
+        // The first control plane keeps its own address as a SAN. The API objects drop it in parallel with the second.
         (StepKind::SetNames, 2),
         (StepKind::SetNames, 1),
     ];
@@ -124,7 +124,7 @@ fn one_member_at_a_time_and_only_while_the_others_serve() {
     );
 }
 
-/// Turned round in the first stage, while a member is still getting the new name.
+/// The rotation is rolled back in its first stage, while a control plane is still getting the new name.
 #[test]
 fn what_was_begun_before_a_rollback_is_undone() {
     let (mut facts, mut intent) = cluster(0);
@@ -199,7 +199,7 @@ fn a_member_that_is_silent_is_looked_at_again_and_one_that_is_down_is_prepared()
     assert_eq!(next(&facts, &intent, NOW).steps, of_n1);
 }
 
-/// At the soak, with everybody in line.
+/// A rotation in the soak stage, with every reference up to date.
 fn soaking() -> (Facts, Intent) {
     let (mut facts, mut intent) = cluster(2);
     let new = address("lb").to_string();
@@ -271,7 +271,7 @@ fn a_stray_during_the_soak_is_brought_back_first() {
     );
 }
 
-/// A worker's file changes before its kubelet is started anew, and both are one order.
+/// One step changes a worker's kubeconfig and then restarts its kubelet.
 #[test]
 fn kube_proxy_waits_for_the_last_kubelet() {
     let (mut facts, mut intent) = soaking();
@@ -317,7 +317,7 @@ fn a_foreign_load_balancer_is_proven_before_the_end() {
     let round = round::next(&facts, &intent, NOW);
     assert_eq!(kinds(&round.side), [StepKind::Probe; 3]);
     assert_eq!(round.outcome, Outcome::Working);
-    // It is tried for as long as its health checks may take to let a new member in, and not for ever.
+    // The probe is retried for as long as health checks may take to admit a new backend, but not forever.
     let all = ["n1", "n2", "n3"].map(name);
     for (attempts, outcome) in [
         (MAX_PROBES - 1, Outcome::Working),
@@ -337,7 +337,7 @@ fn a_foreign_load_balancer_is_proven_before_the_end() {
     facts.troubles.clear();
     facts.proven = all.into();
     assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);
-    // Not while a member is still on its way: it would be missed behind the load balancer.
+    // No probe runs while a control plane is still joining, since the probe would not reach it.
     facts.proven.clear();
     intent.nodes.push(node_intent(4));
     assert!(!kinds(&round::next(&facts, &intent, NOW).side).contains(&StepKind::Probe));

@@ -8,7 +8,7 @@ use crate::testing::*;
 
 const LATER: Time = Time(NOW.0 + AWAITED_MS);
 
-/// Three members n1..n3, a load balancer n4, a worker n5; all of it runs.
+/// A running cluster with control planes n1 to n3, load balancer n4 and worker n5.
 fn cluster() -> (Facts, Intent) {
     let mut facts = healthy(3);
     let mut wish = intent(5);
@@ -38,7 +38,7 @@ fn cluster() -> (Facts, Intent) {
     (facts, wish)
 }
 
-/// As its agent reports it after the order.
+/// Sets what the node's agent reports after a stop or a start.
 fn set(facts: &mut Facts, of: &str, stopped: bool) {
     let known = node_mut(facts, of);
     if let Observed::Known(marks) = &mut known.marks {

@@ -1,4 +1,4 @@
-//! What holds in every round, whatever the facts are.
+//! Invariants that hold in every round, for any facts.
 
 use crate::model::*;
 use crate::testing::*;

@@ -1,8 +1,8 @@
-//! What is left in etcd of a node that says nothing.
+//! The stale member of a silent node.
 
 use super::*;
 
-/// Left of a join that was begun after the backup which the coordinator was restored from.
+/// Its join began after the backup from which the coordinator was restored.
 #[test]
 fn the_unstarted_learner_of_a_silent_node_is_dropped() {
     let dropped = Some((ChangeKind::DropGhost, 3, false, false));

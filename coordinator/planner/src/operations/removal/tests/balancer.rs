@@ -1,8 +1,8 @@
-//! A member that leaves with a load balancer on it.
+//! The removal of a control plane that is also a load balancer.
 
 use super::*;
 
-/// An order that fails three times would end the removal.
+/// A step that failed three times would end the removal.
 #[test]
 fn a_broken_load_balancer_that_leaves_is_mended_in_vain_only_once() {
     let (mut facts, mut wish) = cluster(Distribution::Kubeadm, &["n1", "n2"]);

@@ -1,8 +1,8 @@
-//! The node that leaves leads etcd.
+//! The removal of etcd's leader.
 
 use super::*;
 
-/// Every voter's clients are held while the leadership moves; nobody is stopped before it has.
+/// Every voter holds its clients during the transfer, and the member stops only afterwards.
 #[test]
 fn the_leader_hands_over_first_with_the_clients_of_all_voters_held() {
     for distribution in [Distribution::Etcd, Distribution::Kubeadm] {
@@ -24,7 +24,7 @@ fn the_leader_hands_over_first_with_the_clients_of_all_voters_held() {
             })
             .into();
         assert_eq!(decide(&facts, &wish, NOW).steps, expected);
-        // One that is still under way: the others are not held again meanwhile.
+        // While one of the steps is running, the others are not repeated.
         facts.running = vec![running("n1", StepKind::HandOver)].into();
         assert_eq!(steps(&facts, &wish), []);
         facts.running.clear();
@@ -35,7 +35,7 @@ fn the_leader_hands_over_first_with_the_clients_of_all_voters_held() {
         .into();
         assert_eq!(steps(&facts, &wish), []);
         facts.troubles.clear();
-        // Moved, as it says itself.
+        // The old leader reports that the leadership has moved.
         for member in members_mut(&mut facts) {
             if let Observed::Known(health) = &mut member.health {
                 health.leader = 1;
@@ -45,14 +45,14 @@ fn the_leader_hands_over_first_with_the_clients_of_all_voters_held() {
     }
 }
 
-/// All voters are held or none: one agent that does not know how keeps the removal waiting, and is named.
+/// Either all voters hold their clients or none does, so one old agent blocks the removal.
 #[test]
 fn an_agent_that_is_too_old_to_hand_over_is_named() {
     for (old, leads, waits) in [
         (None, true, false),
         (Some("n1"), true, true),
         (Some("n3"), true, true),
-        (Some("n1"), false, false), // nothing is to be handed over
+        (Some("n1"), false, false), // there is no leadership to transfer
         (Some("n8"), true, false),  // no voter
     ] {
         let (mut facts, wish) = cluster(Distribution::Etcd, &["n1", "n2"]);

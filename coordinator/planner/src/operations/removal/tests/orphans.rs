@@ -1,4 +1,4 @@
-//! Members that somebody adds by hand while a removal is tried again.
+//! Members that are added by hand while a removal is retried.
 
 use super::*;
 

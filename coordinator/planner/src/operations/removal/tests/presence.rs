@@ -1,4 +1,4 @@
-//! Which of the things on a machine make it part of the cluster, so that it is reset: a row for each, alone.
+//! Which state on a machine makes it part of the cluster, so that it has to be reset.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn whatever_of_the_cluster_is_on_a_machine_is_reset() {
         });
     }
     type Row = (&'static str, bool, fn(&mut NodeFacts), Presence);
-    // what is there, whether the file says that it is a load balancer
+    // description, whether the node is a load balancer, its state, the expected presence
     let rows: [Row; 14] = [
         ("nothing", true, |_| {}, Clean),
         (

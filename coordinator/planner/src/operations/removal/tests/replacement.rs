@@ -1,8 +1,8 @@
-//! Which half of a replacement goes first.
+//! Whether a replacement joins before or after the removal.
 
 use super::*;
 
-/// It serves its clients, as far as is known.
+/// The old node may still be serving its clients.
 #[test]
 fn who_may_yet_return_stays_until_its_successor_serves() {
     let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);

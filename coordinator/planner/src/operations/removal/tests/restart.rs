@@ -1,4 +1,4 @@
-//! When a member that was stopped ahead of its removal is started again.
+//! The restart of a member that was stopped for its removal.
 
 use super::*;
 use crate::membership::restart::AFTER_MS;

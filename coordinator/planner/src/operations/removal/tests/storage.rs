@@ -1,4 +1,4 @@
-//! Storage is asked ahead of each part of a removal that takes the node down, unless the operator's word goes without.
+//! The storage check precedes each step that takes the node down, unless the operator overrides it.
 
 use super::*;
 
@@ -37,7 +37,7 @@ fn before_the_lead_is_handed_over_and_before_the_member_is_removed() {
     }
 }
 
-/// Nothing else is done about it that storage would be asked ahead of: also where the cluster's policy removes it.
+/// No earlier step of a dead worker's removal runs the check. The same applies to a purge.
 #[test]
 fn before_a_dead_worker_is_given_up() {
     let (mut facts, mut wish) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
@@ -54,7 +54,7 @@ fn before_a_dead_worker_is_given_up() {
     wish.storage = true;
     let asks = (vec![StepKind::CheckStorage], false);
     assert_eq!(departs(&facts, &wish), asks);
-    // A living one was asked about before it was reset.
+    // For a live worker the check ran before the reset.
     removal_mut(&mut wish).reset = true;
     assert_eq!(departs(&facts, &wish), goes_on);
 }

@@ -1,4 +1,4 @@
-//! Clusters that lack a part which others have.
+//! Rotations of clusters in which a component is missing or broken.
 
 use super::*;
 
@@ -47,7 +47,7 @@ fn a_dead_load_balancer_can_be_left_for_something_else() {
     assert!(!begins("10.0.0.99", false), "another one of ours");
 }
 
-/// Its agent lives, and HAProxy does not. It is tried to mend it once.
+/// Its agent is connected, but HAProxy is down. One repair is attempted.
 #[test]
 fn a_broken_load_balancer_can_be_left_for_something_else() {
     let (mut facts, mut intent) = cluster(0);
@@ -87,7 +87,7 @@ fn a_broken_load_balancer_can_be_left_for_something_else() {
     assert!(waits(&facts, "vip", false), "it may lead there");
 }
 
-/// As after `set-names --drop` of a name that was asked for, or an endpoint that was called like Kubernetes' own service.
+/// This happens after `set-names --drop` of such a name, or if the old endpoint had the name of the `kubernetes` Service.
 #[test]
 fn what_members_keep_in_any_case_is_not_waited_for() {
     let (mut facts, mut intent) = soaking();

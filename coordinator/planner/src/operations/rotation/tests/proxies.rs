@@ -1,4 +1,4 @@
-//! kube-proxies that hold something else than their pods say.
+//! When kube-proxy is restarted.
 
 use super::*;
 
@@ -19,13 +19,13 @@ fn one_that_dials_the_address_that_goes_is_started_anew() {
         (decision.steps, decision.advance),
         (vec![restarted.clone()], None)
     );
-    // Once.
+    // It is restarted only once.
     let stages = predict::unroll_rotation(&facts, &intent, NOW);
     let steps = stages.iter().flat_map(|stage| &stage.side);
     assert_eq!(steps.filter(|it| **it == restarted).count(), 1);
 }
 
-/// At the switch, with only kube-proxy left to move.
+/// A rotation in the switch stage, with only kube-proxy left to update.
 fn switching() -> (Facts, Intent) {
     let (mut facts, mut intent) = soaking();
     intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
@@ -58,7 +58,7 @@ fn pods_start_beside_files_that_only_people_read() {
     }
 }
 
-/// The member that is at it has just got its own files, and has not reported since.
+/// The control plane that runs the step has just had its kubeconfigs updated, and has not reported since.
 #[test]
 fn nobody_begins_what_another_one_is_at() {
     let (mut facts, intent) = switching();

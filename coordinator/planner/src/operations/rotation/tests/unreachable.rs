@@ -1,4 +1,4 @@
-//! Nodes that are away, may yet return, or have come back.
+//! Nodes that are unreachable, may still reconnect, or have returned.
 
 use super::*;
 
@@ -46,12 +46,12 @@ fn nobody_is_led_to_a_member_that_lacks_the_name() {
     let without = Some([name("n1"), name("n2")].into());
     assert_eq!(pool(&facts), without);
     assert!(caught_up(&facts, &intent).is_empty());
-    // A coordinator that was just restarted does not know whether it is back.
+    // A coordinator that has just restarted does not know whether the node is back.
     let mut restarted = facts.clone();
     restarted.nodes.insert(name("n3"), unheard_node());
     assert_eq!(pool(&restarted), None, "it stays in");
 
-    // Back, and what it presents is not known yet: neither out nor in.
+    // The node is back but its certificate is unknown, so the backends do not change.
     node_mut(&mut facts, "n3").connected = true;
     assert_eq!(pool(&facts), None, "it stays in");
     let in_pool = |facts: &mut Facts, members: &[&str]| {
@@ -81,7 +81,7 @@ fn nobody_is_led_to_a_member_that_lacks_the_name() {
     assert_eq!(pool(&facts), without, "it lacks the name");
 }
 
-/// After the coordinator's restart agents come back one by one; in an operation's first moments none has spoken for as long as at rest.
+/// Agents reconnect one by one after a coordinator restart, and report rarely before an operation begins.
 #[test]
 fn a_member_that_is_silent_for_a_moment_is_not_away() {
     let (mut facts, intent) = soaking();
@@ -107,7 +107,7 @@ fn a_member_that_is_silent_for_a_moment_is_not_away() {
         waits.contains(&WaitingOn::Unreachable(name("n2"))),
         "{waits:?}"
     );
-    // The plan goes on without it, as the rotation would.
+    // The plan proceeds without the node, as the rotation would.
     let mut accept = intent.clone();
     accept.operation = Some(ActiveOperation::Rotation(rotation(Stage::Accept)));
     facts.proven.clear();
@@ -133,7 +133,7 @@ fn a_repair_leaves_alone_what_is_as_kubeadm_made_it() {
     );
 }
 
-/// Nothing else is installed while the endpoint moves.
+/// No other node is installed during a rotation.
 #[test]
 fn a_load_balancer_that_came_back_empty_is_made_anew() {
     let (mut facts, mut intent) = cluster(1);

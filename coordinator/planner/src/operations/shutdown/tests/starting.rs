@@ -1,4 +1,4 @@
-//! A cluster runs again: who is started when, and what is waited for.
+//! The order in which a cluster starts, and what the start waits for.
 
 use super::*;
 
@@ -133,7 +133,7 @@ fn who_comes_back_after_the_start_is_started() {
     assert_eq!(round.progress[&name("n5")].phase, Phase::Stopped);
 }
 
-/// Machines are off from the beginning and come back in every order; each order is carried out at once, or killed and given again.
+/// All machines are off at first. Each step either succeeds at once, or is killed and repeated.
 #[test]
 fn it_starts_in_whatever_order_machines_come_back() {
     let names = ["n1", "n2", "n3", "n4", "n5"];
@@ -166,7 +166,7 @@ fn it_starts_in_whatever_order_machines_come_back() {
     }
 }
 
-/// A second one is there for when the first is not.
+/// The second load balancer must work too, since it is the failover for the first.
 #[test]
 fn a_start_waits_until_every_load_balancer_leads_on() {
     let (mut facts, mut wish) = cluster();
