@@ -51,14 +51,14 @@ pub fn etcd_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
         .or_else(|| healthy_member(facts, |_| true))
 }
 
-fn healthy_member(facts: &Facts, may: impl Fn(&NodeName) -> bool) -> Option<NodeName> {
+fn healthy_member(facts: &Facts, eligible: impl Fn(&NodeName) -> bool) -> Option<NodeName> {
     let candidates: Vec<(&Member, NodeName)> = facts
         .members()
         .iter()
         .filter(|member| member.is_healthy())
         .filter_map(|member| {
             let name = NodeName(member.name.clone()?);
-            (facts.node(&name).connected && may(&name)).then_some((member, name))
+            (facts.node(&name).connected && eligible(&name)).then_some((member, name))
         })
         .collect();
     let leader = candidates
@@ -135,9 +135,9 @@ pub fn presence(facts: &Facts, node: &NodeIntent) -> Presence {
         return Presence::Unknown;
     };
     let of_cluster = marks.authority || marks.founded || marks.prepared || marks.finished;
-    let balances = node.balancer && known.balancer.known().is_some_and(|it| it.running);
+    let runs_balancer = node.balancer && known.balancer.known().is_some_and(|it| it.running);
     match known.etcd_running {
-        _ if of_cluster || marks.worker || balances => Presence::Here,
+        _ if of_cluster || marks.worker || runs_balancer => Presence::Here,
         Observed::Known(true) => Presence::Here,
         Observed::Known(false) => Presence::Clean,
         Observed::Unknown => Presence::Unknown,

@@ -20,7 +20,7 @@ pub struct Stage {
 }
 
 /// A longer plan would be a loop, since a node takes about ten stages.
-fn most_stages(intent: &Intent) -> usize {
+fn max_stages(intent: &Intent) -> usize {
     20 + 12 * intent.nodes.len()
 }
 
@@ -29,8 +29,8 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     let (mut facts, mut intent) = (facts.clone(), intent.clone());
     let mut now = now;
     let mut stages = Vec::new();
-    stay_away(&mut facts);
-    for _ in 0..most_stages(&intent) {
+    assume_unreachable(&mut facts);
+    for _ in 0..max_stages(&intent) {
         // Assume that the connections to a removed node have ended.
         facts.out_since = intent.removal().map(|_| Time(0));
         let round = round::next(&facts, &intent, now);
@@ -38,15 +38,15 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
             break;
         }
         if intent.removal().is_some() && round.operation.is_complete() {
-            depart(&mut facts, &mut intent);
+            complete_removal(&mut facts, &mut intent);
             continue;
         }
         let before = facts.voters();
-        let slot = facts.change.is_some();
+        let locked = facts.change.is_some();
         let step = apply_membership(&mut facts, round.membership, now);
         for side in &round.side {
             apply_side(&mut facts, &intent, side);
-            note(&mut intent, side);
+            record_removal_step(&mut intent, side);
         }
         now = now.plus(STABLE_FOR_MS + 1);
         for node in facts.nodes.values_mut().filter(|node| node.connected) {
@@ -54,7 +54,7 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
         }
         let after = facts.voters();
         let quiet = step.is_none() && round.side.is_empty();
-        if quiet && slot == facts.change.is_some() {
+        if quiet && locked == facts.change.is_some() {
             break; // no step can end this wait
         }
         if !quiet {
@@ -70,35 +70,35 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
 }
 
 /// Assumes that disconnected nodes stay unreachable. Waiting for them to reconnect would end the plan.
-fn stay_away(facts: &mut Facts) {
+fn assume_unreachable(facts: &mut Facts) {
     for node in facts.nodes.values_mut().filter(|node| !node.connected) {
         node.heard = Time(0);
     }
 }
 
 /// Records a step of the removal, as the engine would.
-fn note(intent: &mut Intent, step: &SideStep) {
-    let Some(ActiveOperation::Removal(leaving)) = &mut intent.operation else {
+fn record_removal_step(intent: &mut Intent, step: &SideStep) {
+    let Some(ActiveOperation::Removal(removal)) = &mut intent.operation else {
         return;
     };
-    if &leaving.node != step.subject() {
+    if &removal.node != step.subject() {
         return;
     }
-    leaving.drained |= matches!(step, SideStep::Drain { .. });
-    leaving.reset |= matches!(step, SideStep::Reset { .. });
-    leaving.deleted |= matches!(step, SideStep::DeleteNode { .. });
+    removal.drained |= matches!(step, SideStep::Drain { .. });
+    removal.reset |= matches!(step, SideStep::Reset { .. });
+    removal.deleted |= matches!(step, SideStep::DeleteNode { .. });
 }
 
 /// Completes the removal, as the engine would.
-fn depart(facts: &mut Facts, intent: &mut Intent) {
-    let Some(ActiveOperation::Removal(leaving)) = intent.operation.take() else {
+fn complete_removal(facts: &mut Facts, intent: &mut Intent) {
+    let Some(ActiveOperation::Removal(removal)) = intent.operation.take() else {
         return;
     };
-    let connected = facts.node(&leaving.node).connected;
-    if leaving.successor.as_ref() != Some(&leaving.node) {
-        intent.nodes.retain(|node| node.name != leaving.node);
-        facts.nodes.remove(&leaving.node);
-    } else if leaving.reset || !connected {
+    let connected = facts.node(&removal.node).connected;
+    if removal.successor.as_ref() != Some(&removal.node) {
+        intent.nodes.retain(|node| node.name != removal.node);
+        facts.nodes.remove(&removal.node);
+    } else if removal.reset || !connected {
         // Assume that the replacement enrolls, since the operator is waiting for that.
         let machine = NodeFacts {
             enrolled: true,
@@ -107,7 +107,7 @@ fn depart(facts: &mut Facts, intent: &mut Intent) {
             etcd_running: Observed::Known(false),
             ..NodeFacts::default()
         };
-        facts.nodes.insert(leaving.node, machine);
+        facts.nodes.insert(removal.node, machine);
     }
 }
 
@@ -125,17 +125,17 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
             (balancer.current, balancer.running) = (true, true);
         }
     }
-    stay_away(&mut facts);
-    for _ in 0..most_stages(&intent) {
+    assume_unreachable(&mut facts);
+    for _ in 0..max_stages(&intent) {
         let Some(rotation) = intent.rotation().cloned() else {
             break;
         };
         facts.quiet_since = Some(Time(0));
-        let turn = rotation::next(&facts, &intent, now);
-        for step in &turn.steps {
+        let decision = rotation::next(&facts, &intent, now);
+        for step in &decision.steps {
             apply_side(&mut facts, &intent, step);
         }
-        match (turn.advance, turn.steps.is_empty()) {
+        match (decision.advance, decision.steps.is_empty()) {
             (Some(Advance::To(stage)), _) => {
                 intent.endpoint.address = rotation.target.clone();
                 let rotation = Rotation { stage, ..rotation };
@@ -143,7 +143,7 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
             }
             (Some(Advance::Complete), _) | (None, true) => break,
             (None, false) => stages.push(Stage {
-                side: turn.steps,
+                side: decision.steps,
                 membership: None,
                 voters: None,
             }),

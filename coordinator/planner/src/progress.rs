@@ -31,11 +31,16 @@ pub fn all(
     intent
         .nodes
         .iter()
-        .map(|node| (node.name.clone(), one(facts, node, membership, gate, now)))
+        .map(|node| {
+            (
+                node.name.clone(),
+                of_node(facts, node, membership, gate, now),
+            )
+        })
         .collect()
 }
 
-fn one(
+fn of_node(
     facts: &Facts,
     node: &NodeIntent,
     membership: &Membership,
@@ -51,8 +56,8 @@ fn one(
     if !known.preflight_fatal.is_empty() && !health::joined(facts, node) {
         return Progress::new(Phase::Failed, known.preflight_fatal.join("; "));
     }
-    if let Some(trouble) = facts.failed(name) {
-        return Progress::new(Phase::Failed, trouble.last_error.clone());
+    if let Some(failure) = facts.failed(name) {
+        return Progress::new(Phase::Failed, failure.last_error.clone());
     }
     if !known.enrolled {
         return Progress::waiting("not enrolled");
@@ -60,11 +65,11 @@ fn one(
     if !known.connected {
         return Progress::waiting("its agent is not connected");
     }
-    if let Some(trouble) = facts.troubles.of(&name.0).find(|t| t.retry_at > now) {
-        let seconds = trouble.retry_at.since(now).div_ceil(1_000);
+    if let Some(failure) = facts.troubles.of(&name.0).find(|t| t.retry_at > now) {
+        let seconds = failure.retry_at.since(now).div_ceil(1_000);
         return Progress::waiting(format!(
-            "tried again in {seconds} s after: {}",
-            trouble.last_error
+            "retrying in {seconds} s after: {}",
+            failure.last_error
         ));
     }
     if known.marks.known().is_some_and(|marks| marks.stopped) {
@@ -74,17 +79,17 @@ fn one(
         return Progress::new(Phase::Ready, "");
     }
     if gate == Gate::Closed {
-        let mut held = Progress::waiting("another node's preflight has fatal findings");
-        held.may_pass = false;
-        return held;
+        let mut blocked = Progress::waiting("another node's preflight has fatal findings");
+        blocked.may_pass = false;
+        return blocked;
     }
     if node.member {
-        return member(facts, node, membership);
+        return of_control_plane(facts, node, membership);
     }
-    Progress::waiting("waits for the cluster's endpoint")
+    Progress::waiting("waiting for the cluster's endpoint")
 }
 
-fn member(facts: &Facts, node: &NodeIntent, membership: &Membership) -> Progress {
+fn of_control_plane(facts: &Facts, node: &NodeIntent, membership: &Membership) -> Progress {
     let reasons = Some(membership.waits())
         .filter(|it| !it.is_empty())
         .map(join);
@@ -94,23 +99,23 @@ fn member(facts: &Facts, node: &NodeIntent, membership: &Membership) -> Progress
     }
     Progress::waiting(if let Membership::Underway(kind, other) = membership {
         match *kind == StepKind::RemoveMember {
-            true => format!("{other} leaves first"),
-            false => format!("{other} joins first"),
+            true => format!("waiting for the removal of {other}"),
+            false => format!("waiting for {other} to join"),
         }
     } else {
-        reasons.unwrap_or_else(|| "waits for its turn".to_owned())
+        reasons.unwrap_or_else(|| "waiting for the membership lock".to_owned())
     })
 }
 
 /// The status of the node that holds the membership lock, while no step is running.
 fn between_steps(kind: ChangeKind) -> &'static str {
     match kind {
-        ChangeKind::Found => "forms the cluster",
-        ChangeKind::Join => "goes on with its join",
-        ChangeKind::DropGhost => "its dead join is being cleaned up",
-        ChangeKind::DropStray => "is being removed, as it belongs to no node",
-        ChangeKind::Leave => "goes on leaving",
-        ChangeKind::Recover => "goes on with the recovery",
+        ChangeKind::Found => "bootstrapping the cluster",
+        ChangeKind::Join => "joining etcd",
+        ChangeKind::DropGhost => "cleaning up its failed join",
+        ChangeKind::DropStray => "removing the orphaned member",
+        ChangeKind::Leave => "removing its etcd member",
+        ChangeKind::Recover => "recovering the cluster",
     }
 }
 

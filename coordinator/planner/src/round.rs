@@ -96,9 +96,9 @@ fn convergence(
 ) -> Outcome {
     let fatal = || facts.troubles.iter().filter(|it| it.is_fatal());
     // A learner that cannot start is removed first, which takes seconds.
-    let rolls_back = |trouble: &Trouble| {
+    let rolls_back = |failure: &Trouble| {
         let holder = facts.change.as_ref().map(|it| &it.node);
-        trouble.kind == StepKind::StartMember && holder == Some(&trouble.subject)
+        failure.kind == StepKind::StartMember && holder == Some(&failure.subject)
     };
     if fatal().next().is_some() && !fatal().any(rolls_back) {
         let nodes: BTreeSet<&NodeName> = fatal().map(|it| &it.subject).collect();
@@ -110,10 +110,10 @@ fn convergence(
         return Outcome::Working;
     }
     // Every other node waits for the bootstrap node, whether that or a learner holds the lock.
-    let founder =
+    let bootstrapping =
         bootstrap::lock_holder(facts).or_else(|| health::unfinished_bootstrap(facts, intent));
-    if let Some(founder) = founder.filter(|it| facts.failed(it).is_some()) {
-        return Outcome::Stuck(vec![founder]);
+    if let Some(node) = bootstrapping.filter(|it| facts.failed(it).is_some()) {
+        return Outcome::Stuck(vec![node]);
     }
     if facts.change.is_some() {
         return Outcome::Working;

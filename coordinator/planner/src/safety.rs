@@ -22,31 +22,31 @@ pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<W
         Ok(members) => members,
         Err(wait) => return vec![wait],
     };
-    let mut against = Vec::new();
+    let mut blockers = Vec::new();
     for member in members {
-        against.extend(member.problems());
-        against.extend(near_quota(member));
+        blockers.extend(member.problems());
+        blockers.extend(near_quota(member));
         if member.peer_url == joiner.peer_url {
-            against.push(WaitingOn::AlreadyVoter {
+            blockers.push(WaitingOn::AlreadyVoter {
                 peer_url: member.peer_url.clone(),
             });
         }
     }
-    against.extend(disagreement(members));
+    blockers.extend(disagreement(members));
 
     let voters = facts.voters();
     let healthy = healthy_voters(members);
     if !quorum::can_add(voters, healthy) {
-        against.push(WaitingOn::AddingRisksQuorum {
+        blockers.push(WaitingOn::AddingRisksQuorum {
             voters: voters + 1,
             healthy,
             needed: quorum::quorum(voters + 1),
         });
     }
-    if against.is_empty() && voters > 1 {
-        against.extend(not_stable(facts, now));
+    if blockers.is_empty() && voters > 1 {
+        blockers.extend(not_stable(facts, now));
     }
-    against
+    blockers
 }
 
 /// Every reason not to remove `target` now. A learner can always be removed. A serving voter requires all others to be healthy, since
@@ -68,36 +68,36 @@ pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<Waitin
         .filter(|m| m.id != target.id)
         .cloned()
         .collect();
-    let mut against: Vec<WaitingOn> = others
+    let mut blockers: Vec<WaitingOn> = others
         .iter()
         .filter(|m| m.learner || able(target))
         .flat_map(Member::problems)
         .collect();
     let healthy = able_others(members, target.id);
     if !quorum::can_remove(voters, healthy) {
-        against.push(WaitingOn::WouldLoseQuorum {
+        blockers.push(WaitingOn::WouldLoseQuorum {
             voters: voters - 1,
             healthy,
             needed: quorum::quorum(voters - 1),
         });
     }
     let able: Vec<Member> = others.iter().filter(|m| able(m)).cloned().collect();
-    against.extend(disagreement(&able));
+    blockers.extend(disagreement(&able));
     if !self::able(target) {
         let follows_it = |h: &MemberHealth| h.leader == target.id;
         let gone = able.iter().filter_map(|m| m.health.known()).any(follows_it);
-        against.extend(gone.then_some(WaitingOn::LeaderGone));
-    } else if against.is_empty() {
-        against.extend(not_stable(facts, now));
+        blockers.extend(gone.then_some(WaitingOn::LeaderGone));
+    } else if blockers.is_empty() {
+        blockers.extend(not_stable(facts, now));
     }
-    against
+    blockers
 }
 
 /// Every problem of the members, individually or as a group.
 pub fn problems(members: &[Member]) -> Vec<WaitingOn> {
-    let mut unwell: Vec<WaitingOn> = members.iter().flat_map(Member::problems).collect();
-    unwell.extend(disagreement(members));
-    unwell
+    let mut problems: Vec<WaitingOn> = members.iter().flat_map(Member::problems).collect();
+    problems.extend(disagreement(members));
+    problems
 }
 
 /// Whether this is a voter that can take part in a quorum now. An alarm does not prevent that.
@@ -124,8 +124,8 @@ pub fn healthy_voters(members: &[Member]) -> usize {
 /// A nearly full database blocks joins, but the member still serves and can be removed.
 fn near_quota(member: &Member) -> Option<WaitingOn> {
     let health = member.health.known()?;
-    let most = health.db_quota / 100 * MAX_DB_PERCENT;
-    (health.db_size > most).then(|| WaitingOn::DatabaseNearQuota {
+    let limit = health.db_quota / 100 * MAX_DB_PERCENT;
+    (health.db_size > limit).then(|| WaitingOn::DatabaseNearQuota {
         name: member.name.clone().unwrap_or_default(),
         bytes: health.db_size,
         quota: health.db_quota,
@@ -139,25 +139,25 @@ fn disagreement(members: &[Member]) -> Vec<WaitingOn> {
         .filter(|m| !m.learner)
         .filter_map(|m| m.health.known().map(|h| (m, h)))
         .collect();
-    let mut against = Vec::new();
+    let mut blockers = Vec::new();
     let Some((_, first)) = known.first() else {
-        return against;
+        return blockers;
     };
     if known.iter().any(|(_, h)| h.leader != first.leader) {
-        against.push(WaitingOn::LeadersDisagree);
+        blockers.push(WaitingOn::LeadersDisagree);
     }
     if known.iter().any(|(_, h)| h.term != first.term) {
-        against.push(WaitingOn::TermsDisagree);
+        blockers.push(WaitingOn::TermsDisagree);
     }
     let newest = known.iter().map(|(_, h)| h.applied).max().unwrap_or(0);
     for (member, health) in known {
         let entries = newest.saturating_sub(health.applied);
         if entries > MAX_LAG_ENTRIES {
             let name = member.name.clone().unwrap_or_default();
-            against.push(WaitingOn::Lagging { name, entries });
+            blockers.push(WaitingOn::Lagging { name, entries });
         }
     }
-    against
+    blockers
 }
 
 fn not_stable(facts: &Facts, now: Time) -> Option<WaitingOn> {

@@ -96,7 +96,7 @@ pub fn fresh_node() -> NodeFacts {
 }
 
 /// A node whose agent has not yet reconnected to a coordinator that has just restarted.
-pub fn unheard_node() -> NodeFacts {
+pub fn reconnecting_node() -> NodeFacts {
     NodeFacts {
         enrolled: true,
         heard: NOW,

@@ -18,8 +18,8 @@ pub fn step(
     let balancer = known.balancer.known()?;
     let members = wanted_backends(facts, intent, &balancer.members, excluded, now);
     let pool = balancer.retired || balancer.members == members;
-    let right = balancer.running && balancer.current && pool;
-    (!right).then(|| SideStep::ConfigureBalancer {
+    let current = balancer.running && balancer.current && pool;
+    (!current).then(|| SideStep::ConfigureBalancer {
         node: node.clone(),
         members,
     })
@@ -31,7 +31,7 @@ pub fn is_abandoned(facts: &Facts, intent: &Intent, node: &NodeName) -> bool {
     let balancer = facts.node(node).balancer.known();
     let broken = balancer.is_some_and(|it| !it.running)
         && facts.trouble(StepKind::ConfigureBalancer, node).is_some();
-    broken && (intent.is_leaving(node) || !may_lead_through(intent, node))
+    broken && (intent.is_leaving(node) || !may_route_through(intent, node))
 }
 
 /// The control planes that serve, and the current backends that do not or may not. HAProxy's health checks deal with those.
@@ -44,7 +44,7 @@ fn wanted_backends(
 ) -> BTreeSet<NodeName> {
     intent
         .members()
-        .filter(|node| !misleads(facts, intent, node, present, now))
+        .filter(|node| !lacks_endpoint_name(facts, intent, node, present, now))
         .filter(|node| !excluded.contains(&node.name))
         .filter(|node| match serves(facts, intent, node) {
             Some(true) => true,
@@ -60,7 +60,7 @@ fn wanted_backends(
 
 /// Whether the control plane missed a rotation, so that its certificate lacks the endpoint's name. While that is unknown, as it is after
 /// each step on the node and after a coordinator restart, a node that has returned is neither added nor removed.
-fn misleads(
+fn lacks_endpoint_name(
     facts: &Facts,
     intent: &Intent,
     node: &NodeIntent,
@@ -68,8 +68,8 @@ fn misleads(
     now: Time,
 ) -> bool {
     let known = facts.node(&node.name);
-    let here = known.connected || known.reconnect_grace_ms(now) > 0;
-    let stays = || here && present.contains(&node.name);
+    let reachable = known.connected || known.reconnect_grace_ms(now) > 0;
+    let stays = || reachable && present.contains(&node.name);
     facts.behind.contains(&node.name) && !sans::complete(facts, intent, node).unwrap_or_else(stays)
 }
 
@@ -81,7 +81,7 @@ pub fn needs_balancer(intent: &Intent) -> bool {
 
 /// Whether clients may reach the rotation's target through this load balancer. The name or address of a load balancer leads only to that
 /// one; any other name may lead to all of them.
-fn may_lead_through(intent: &Intent, balancer: &NodeName) -> bool {
+fn may_route_through(intent: &Intent, balancer: &NodeName) -> bool {
     let Some(rotation) = intent.rotation() else {
         return true;
     };

@@ -6,18 +6,20 @@
 //! A partitioned coordinator would see many nodes as dead. So nothing is done unless the silent nodes are a minority and enough healthy
 //! ones remain.
 
+mod signals;
 #[cfg(test)]
 mod tests;
 
 use crate::health;
 use crate::model::{
-    Context, Distribution, Facts, Intent, Lease, MemberList, NodeIntent, NodeName, Observed,
-    OutOfService, Policy, Role, Running, SideStep, Signal, StepKind, Time, WaitingOn,
+    Context, Distribution, Facts, Intent, NodeIntent, NodeName, OutOfService, Policy, Role,
+    Running, SideStep, StepKind, Time, WaitingOn,
 };
 use crate::safety::{quorum, storage};
+use signals::doubts;
 
 /// How many nodes the control planes watch at once. Each costs three reads, twice a second.
-pub const MAX_WATCHED: usize = 16;
+const MAX_WATCHED: usize = 16;
 
 /// A node becomes a suspect after three missed heartbeats. Its lease is timed from then on, so any delay here delays the failover of its
 /// pods.
@@ -53,70 +55,70 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
     if intent.distribution != Distribution::Kubeadm {
         return dead;
     }
-    let mut lost = Vec::new();
-    let mut gone = Vec::new();
-    for node in of_kubernetes(intent) {
+    let mut to_taint = Vec::new();
+    let mut tainted = Vec::new();
+    for node in kubernetes_nodes(intent) {
         if let Some(out) = facts.out_of_service.get(&node.name) {
             dead.states.push((node.name.clone(), State::OutOfService));
-            match return_of(facts, node, out) {
-                Return::Away => {
+            match comeback(facts, node, out) {
+                Comeback::Absent => {
                     let object = facts.node(&node.name).life.object.known();
                     let unfinished = object.is_some_and(|it| !it.tainted || it.to_free > 0);
-                    let still = acts(intent) && against(facts, intent, node, now).is_empty();
-                    if unfinished && still {
-                        lost.push(node);
-                    } else if object.is_some() && still {
-                        gone.push(node);
+                    let still_dead = acts(intent) && doubts(facts, intent, node, now).is_empty();
+                    if unfinished && still_dead {
+                        to_taint.push(node);
+                    } else if object.is_some() && still_dead {
+                        tainted.push(node);
                     }
                 }
-                Return::Waits(wait) => dead.waits.push(wait),
-                Return::Back => dead.add(facts, intent, now, node, |node, via| {
+                Comeback::Pending(wait) => dead.waits.push(wait),
+                Comeback::Complete => dead.schedule(facts, intent, now, node, |node, via| {
                     SideStep::UntaintNode { node, via }
                 }),
             }
         } else if acts(intent) && is_silent(facts, node) && !intent.is_leaving(&node.name) {
-            let against = against(facts, intent, node, now);
-            let state = match against.is_empty() {
+            let doubts = doubts(facts, intent, node, now);
+            let state = match doubts.is_empty() {
                 true => State::Dead,
                 false => State::Silent,
             };
-            if against.is_empty() {
-                lost.push(node);
+            if doubts.is_empty() {
+                to_taint.push(node);
             }
             dead.states.push((node.name.clone(), state));
-            dead.waits.extend(against);
+            dead.waits.extend(doubts);
         } else if is_unarmed(facts, intent, node) {
             dead.waits
                 .push(WaitingOn::FencingNotArmed(node.name.clone()));
         }
     }
-    let purged = gone
+    let to_purge = tainted
         .into_iter()
-        .find(|it| is_purged(facts, intent, it, now));
-    if lost.is_empty() && purged.is_none() {
+        .find(|it| is_due_for_purge(facts, intent, it, now));
+    if to_taint.is_empty() && to_purge.is_none() {
         return dead;
     }
-    let guards = guards(facts, intent);
-    if guards.is_empty() {
-        if let Some(node) = purged {
-            dead.gives_up(facts, intent, &node.name, now);
+    let cluster_blockers = cluster_blockers(facts, intent);
+    if cluster_blockers.is_empty() {
+        if let Some(node) = to_purge {
+            dead.request_purge(facts, intent, &node.name, now);
         }
         // Taint one node per round, so that the healthy nodes are counted again after each.
-        for node in lost {
+        for node in to_taint {
             if dead.steps.is_empty() {
-                dead.add(facts, intent, now, node, |node, via| SideStep::TaintNode {
+                dead.schedule(facts, intent, now, node, |node, via| SideStep::TaintNode {
                     node,
                     via,
                 });
             }
         }
     }
-    dead.waits.extend(guards);
+    dead.waits.extend(cluster_blockers);
     dead
 }
 
 /// Only silence that this coordinator has observed counts, so a restart resets the timer.
-fn is_purged(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> bool {
+fn is_due_for_purge(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> bool {
     let policy = &intent.dead_nodes;
     let silent = facts.node(&node.name).life.silent_since.known();
     let silent_ms = silent.copied().flatten().map(|since| now.since(since));
@@ -126,7 +128,7 @@ fn is_purged(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> bo
 }
 
 impl Dead {
-    fn gives_up(&mut self, facts: &Facts, intent: &Intent, node: &NodeName, now: Time) {
+    fn request_purge(&mut self, facts: &Facts, intent: &Intent, node: &NodeName, now: Time) {
         match storage::check(Context { facts, intent, now }, node) {
             None => self.purge = Some(node.clone()),
             Some(mut check) => {
@@ -136,7 +138,7 @@ impl Dead {
         }
     }
 
-    fn add(
+    fn schedule(
         &mut self,
         facts: &Facts,
         intent: &Intent,
@@ -159,10 +161,10 @@ impl Dead {
 
 /// A control plane that can run API calls and is not a suspect itself.
 fn via(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<NodeName> {
-    let can = |it: &&NodeIntent| {
-        it.name != node.name && is_heard(facts, it) && health::is_usable(facts, intent, it)
+    let usable = |it: &&NodeIntent| {
+        it.name != node.name && is_reporting(facts, it) && health::is_usable(facts, intent, it)
     };
-    intent.members().find(can).map(|it| it.name.clone())
+    intent.members().find(usable).map(|it| it.name.clone())
 }
 
 /// The nodes whose leases the control planes should watch: those that are silent or out of service.
@@ -170,7 +172,7 @@ pub fn watched(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
     if intent.distribution != Distribution::Kubeadm || intent.shutdown().is_some() {
         return Vec::new();
     }
-    of_kubernetes(intent)
+    kubernetes_nodes(intent)
         .filter(|node| {
             let out = facts.out_of_service.contains_key(&node.name);
             out || (acts(intent) && is_silent(facts, node) && !intent.is_leaving(&node.name))
@@ -195,7 +197,7 @@ pub fn fence_ms(intent: &Intent) -> Option<u64> {
     (fences && acts(intent)).then_some(before)
 }
 
-fn of_kubernetes(intent: &Intent) -> impl Iterator<Item = &NodeIntent> {
+fn kubernetes_nodes(intent: &Intent) -> impl Iterator<Item = &NodeIntent> {
     intent.nodes.iter().filter(|it| it.runs_workloads())
 }
 
@@ -213,112 +215,23 @@ fn is_silent(facts: &Facts, node: &NodeIntent) -> bool {
     silent.is_some_and(Option::is_some)
 }
 
-/// Every reason not to consider the node dead. The rules are the same for control planes and workers.
-pub fn against(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
-    let after = intent.dead_nodes.after_ms;
-    let mut reasons = Vec::new();
-    let mut remaining_ms = 0;
-    for (signal, since) in [
-        (Signal::Agent, agent(facts, node)),
-        (Signal::Kubelet, kubelet(facts, node)),
-        (Signal::Etcd, etcd(facts, node)),
-    ] {
-        let name = node.name.clone();
-        match since {
-            Observed::Unknown => reasons.push(WaitingOn::SignalUnknown { node: name, signal }),
-            Observed::Known(Since::Lives) => {
-                reasons.push(WaitingOn::SignalAlive { node: name, signal })
-            }
-            Observed::Known(Since::Always) => {}
-            Observed::Known(Since::Time(since)) => {
-                remaining_ms = after.saturating_sub(now.since(since)).max(remaining_ms);
-            }
-        }
-    }
-    match fence_ms(intent) {
-        // Without fencing its pods may still run, so wait until its agent has had time to reconnect.
-        None => {
-            remaining_ms = facts
-                .node(&node.name)
-                .reconnect_grace_ms(now)
-                .max(remaining_ms)
-        }
-        Some(_) if facts.armed.contains(&node.name) => {}
-        Some(_) => reasons.push(WaitingOn::NotFenced(node.name.clone())),
-    }
-    if reasons.is_empty() && remaining_ms > 0 {
-        reasons.push(WaitingOn::NotDeadYet {
-            node: node.name.clone(),
-            remaining_ms,
-        });
-    }
-    reasons
-}
-
-/// Since when a signal has been absent.
-enum Since {
-    Lives,
-    Time(Time),
-    /// The signal does not apply to this node.
-    Always,
-}
-
-fn since(observed: &Observed<Option<Time>>) -> Observed<Since> {
-    match observed {
-        Observed::Unknown => Observed::Unknown,
-        Observed::Known(None) => Observed::Known(Since::Lives),
-        Observed::Known(Some(time)) => Observed::Known(Since::Time(*time)),
-    }
-}
-
-fn agent(facts: &Facts, node: &NodeIntent) -> Observed<Since> {
-    since(&facts.node(&node.name).life.silent_since)
-}
-
-fn kubelet(facts: &Facts, node: &NodeIntent) -> Observed<Since> {
-    let life = &facts.node(&node.name).life;
-    match (life.lease.known(), life.object.known()) {
-        (
-            Some(Lease {
-                unchanged_since, ..
-            }),
-            Some(_),
-        ) => Observed::Known(Since::Time(*unchanged_since)),
-        // Without a lease or a Node object, the node has not joined yet or cannot be observed.
-        (Some(_) | None, Some(_) | None) => Observed::Unknown,
-    }
-}
-
-fn etcd(facts: &Facts, node: &NodeIntent) -> Observed<Since> {
-    if !node.member {
-        return Observed::Known(Since::Always);
-    }
-    match &facts.etcd.list {
-        MemberList::Unknown | MemberList::Conflict(_) => Observed::Unknown,
-        MemberList::Known(_) if facts.member(&node.peer_url).is_none() => {
-            Observed::Known(Since::Always)
-        }
-        MemberList::Known(_) => since(&facts.node(&node.name).life.peer_away_since),
-    }
-}
-
 /// The cluster-wide reasons not to act on any dead node.
-fn guards(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
+fn cluster_blockers(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     let mut reasons = Vec::new();
-    let nodes = of_kubernetes(intent).count();
-    let silent = of_kubernetes(intent)
-        .filter(|node| facts.out_of_service.contains_key(&node.name) || !is_heard(facts, node))
+    let nodes = kubernetes_nodes(intent).count();
+    let silent = kubernetes_nodes(intent)
+        .filter(|node| facts.out_of_service.contains_key(&node.name) || !is_reporting(facts, node))
         .count();
     if !quorum::is_minority(silent, nodes) {
         reasons.push(WaitingOn::TooManySilent { silent, nodes });
     }
     let healthy = |of: fn(&NodeIntent) -> bool| {
-        let some = of_kubernetes(intent).filter(|node| of(node));
-        some.filter(|node| is_healthy(facts, node)).count()
+        let nodes = kubernetes_nodes(intent).filter(|node| of(node));
+        nodes.filter(|node| is_healthy(facts, node)).count()
     };
     let policy = &intent.dead_nodes;
     let control_planes = intent.members().count();
-    let workers = of_kubernetes(intent).any(|node| node.worker);
+    let workers = kubernetes_nodes(intent).any(|node| node.worker);
     for (role, healthy, needed) in [
         (
             Role::ControlPlane,
@@ -344,44 +257,44 @@ fn guards(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     reasons
 }
 
-fn is_heard(facts: &Facts, node: &NodeIntent) -> bool {
+fn is_reporting(facts: &Facts, node: &NodeIntent) -> bool {
     facts.node(&node.name).life.silent_since.is(&None)
 }
 
 fn is_healthy(facts: &Facts, node: &NodeIntent) -> bool {
     let known = facts.node(&node.name);
     let out = facts.out_of_service.contains_key(&node.name);
-    known.connected && is_heard(facts, node) && known.node_ready.is(&true) && !out
+    known.connected && is_reporting(facts, node) && known.node_ready.is(&true) && !out
 }
 
-enum Return {
-    Away,
-    Waits(WaitingOn),
-    Back,
+enum Comeback {
+    Absent,
+    Pending(WaitingOn),
+    Complete,
 }
 
 /// A node has returned once its agent is connected, its kubelet has renewed its lease, and its old pods have terminated.
-fn return_of(facts: &Facts, node: &NodeIntent, out: &OutOfService) -> Return {
+fn comeback(facts: &Facts, node: &NodeIntent, out: &OutOfService) -> Comeback {
     let life = &facts.node(&node.name).life;
     let renewed = life
         .lease
         .known()
         .is_some_and(|it| it.renewed_us > out.lease_us);
-    let Some(object) = life.object.known().filter(|_| is_heard(facts, node)) else {
-        return Return::Away;
+    let Some(object) = life.object.known().filter(|_| is_reporting(facts, node)) else {
+        return Comeback::Absent;
     };
     if !renewed || !object.ready {
-        return Return::Away;
+        return Comeback::Absent;
     }
     // The node could restart a pod that is about to be force-deleted and rescheduled elsewhere.
     let mut orders = facts.running.of(&node.name.0);
-    let frees = |it: &&Running| it.kind == StepKind::TaintNode && it.subject == node.name;
-    if let Some(order) = orders.find(frees) {
-        return Return::Waits(WaitingOn::StepRunning(order.on.clone()));
+    let evicts = |it: &&Running| it.kind == StepKind::TaintNode && it.subject == node.name;
+    if let Some(order) = orders.find(evicts) {
+        return Comeback::Pending(WaitingOn::StepRunning(order.on.clone()));
     }
     match object.terminating {
-        0 => Return::Back,
-        pods => Return::Waits(WaitingOn::PodsTerminating {
+        0 => Comeback::Complete,
+        pods => Comeback::Pending(WaitingOn::PodsTerminating {
             node: node.name.clone(),
             pods,
         }),

@@ -14,25 +14,25 @@ pub const MAX_PARALLEL_INSTALLS: usize = 1_000;
 
 /// The steps that fit within the limits. The others are decided again in a later round.
 pub fn apply(facts: &Facts, steps: Vec<SideStep>) -> Vec<SideStep> {
-    let mut on: BTreeMap<&NodeName, usize> = BTreeMap::new();
+    let mut load_by_node: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for run in &facts.running {
-        *on.entry(&run.on).or_default() += 1;
+        *load_by_node.entry(&run.on).or_default() += 1;
     }
     let joins = MAX_PARALLEL_JOINS.max(facts.nodes.len() / JOIN_WAVES);
     let limits = [
         (StepKind::JoinWorker, joins),
         (StepKind::Install, MAX_PARALLEL_INSTALLS),
     ];
-    let mut places = limits.map(|(kind, most)| {
+    let mut capacity = limits.map(|(kind, limit)| {
         let running = facts.running.iter().filter(|run| run.kind == kind);
-        (kind, running.count()..most)
+        (kind, running.count()..limit)
     });
     let mut taken = Vec::new();
     for step in &steps {
-        let there = on.entry(step.nodes().0).or_default();
-        let limited = places.iter_mut().find(|(kind, _)| *kind == step.kind());
-        if *there < MAX_ORDERS_PER_NODE && limited.is_none_or(|(_, free)| free.next().is_some()) {
-            *there += 1;
+        let load = load_by_node.entry(step.nodes().0).or_default();
+        let limited = capacity.iter_mut().find(|(kind, _)| *kind == step.kind());
+        if *load < MAX_ORDERS_PER_NODE && limited.is_none_or(|(_, free)| free.next().is_some()) {
+            *load += 1;
             taken.push(step.clone());
         }
     }

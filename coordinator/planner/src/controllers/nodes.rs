@@ -11,25 +11,25 @@ use std::collections::BTreeSet;
 
 pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<SideStep> {
     let Context { facts, intent, now } = cx;
-    let ground = Ground {
+    let shared = Shared {
         now,
         out_of_balancers,
         gate: preflight_gate(facts, intent, now),
-        founding: bootstrap::candidate(facts, intent),
+        bootstrap_node: bootstrap::candidate(facts, intent),
         via: joins_via(facts, intent),
     };
     let nodes = intent.nodes.iter();
     nodes
-        .filter_map(|node| node_step(facts, intent, node, &ground))
+        .filter_map(|node| node_step(facts, intent, node, &shared))
         .collect()
 }
 
 /// Values that are computed once for all nodes of a round.
-struct Ground<'a> {
+struct Shared<'a> {
     now: Time,
     out_of_balancers: &'a BTreeSet<NodeName>,
     gate: Gate,
-    founding: Option<NodeName>,
+    bootstrap_node: Option<NodeName>,
     /// The control plane through which workers join. `None` while the endpoint does not serve.
     via: Option<NodeName>,
 }
@@ -49,15 +49,15 @@ pub fn preflight_gate(facts: &Facts, intent: &Intent, now: Time) -> Gate {
     let mut gate = Gate::Open;
     for node in &intent.nodes {
         let known = facts.node(&node.name);
-        let leaves = intent.is_leaving(&node.name);
-        let away = !known.connected && known.reconnect_grace_ms(now) == 0;
-        if leaves || joined(facts, node) || on_its_way(facts, node) || away {
+        let removing = intent.is_leaving(&node.name);
+        let unreachable = !known.connected && known.reconnect_grace_ms(now) == 0;
+        if removing || joined(facts, node) || is_provisioning(facts, node) || unreachable {
             continue;
         }
         if !known.preflight_fatal.is_empty() || facts.is_given_up(StepKind::Preflight, &node.name) {
             return Gate::Closed;
         }
-        if !passed(facts, node) {
+        if !passed_preflight(facts, node) {
             gate = Gate::Pending;
         }
     }
@@ -68,7 +68,7 @@ fn node_step(
     facts: &Facts,
     intent: &Intent,
     node: &NodeIntent,
-    ground: &Ground<'_>,
+    shared: &Shared<'_>,
 ) -> Option<SideStep> {
     let name = &node.name;
     let known = facts.node(name);
@@ -76,12 +76,12 @@ fn node_step(
     if !known.connected || facts.busy(name) {
         return None;
     }
-    if holds_slot(facts, name) {
+    if holds_lock(facts, name) {
         // Its membership change cannot complete while its etcd is down, so corrections must reach it in the meantime.
-        let stalled = is_stalled(facts, intent, node, ground.now);
+        let stalled = is_stalled(facts, intent, node, shared.now);
         let repairs = stalled || bootstrap::lock_holder(facts).as_ref() == Some(name);
         if repairs && !joined(facts, node) && !installed(facts, node) {
-            return install_step(facts, node, ground);
+            return install_step(facts, node, shared);
         }
         let import = images::step(facts, node).filter(|_| repairs);
         return import.or_else(|| stalled.then(|| SideStep::Finish { node: name.clone() }));
@@ -93,7 +93,7 @@ fn node_step(
         }
         return node
             .balancer
-            .then(|| balancer::step(facts, intent, name, ground.out_of_balancers, ground.now))
+            .then(|| balancer::step(facts, intent, name, shared.out_of_balancers, shared.now))
             .flatten();
     }
     if facts.dirty.contains(name) {
@@ -103,12 +103,12 @@ fn node_step(
     if marks.stopped {
         return Some(SideStep::StartNode { node: name.clone() });
     }
-    let set_up = is_examined(facts, node) && installed(facts, node);
+    let set_up = preflight_done(facts, node) && installed(facts, node);
     if !set_up && !joined(facts, node) {
-        return install_step(facts, node, ground);
+        return install_step(facts, node, shared);
     }
     if node.balancer
-        && let Some(step) = balancer::step(facts, intent, name, ground.out_of_balancers, ground.now)
+        && let Some(step) = balancer::step(facts, intent, name, shared.out_of_balancers, shared.now)
     {
         return Some(step);
     }
@@ -116,10 +116,10 @@ fn node_step(
         return Some(step);
     }
     if node.member {
-        return member_step(facts, intent, node, marks, ground);
+        return control_plane_step(facts, intent, node, marks, shared);
     }
     if node.worker && !marks.worker {
-        let via = ground.via.clone()?;
+        let via = shared.via.clone()?;
         return Some(SideStep::JoinWorker {
             node: name.clone(),
             via,
@@ -128,15 +128,15 @@ fn node_step(
     None
 }
 
-fn is_examined(facts: &Facts, node: &NodeIntent) -> bool {
-    on_its_way(facts, node) || passed(facts, node)
+fn preflight_done(facts: &Facts, node: &NodeIntent) -> bool {
+    is_provisioning(facts, node) || passed_preflight(facts, node)
 }
 
 /// The preflight checks, and then the installation.
-fn install_step(facts: &Facts, node: &NodeIntent, ground: &Ground<'_>) -> Option<SideStep> {
+fn install_step(facts: &Facts, node: &NodeIntent, shared: &Shared<'_>) -> Option<SideStep> {
     let name = node.name.clone();
-    if is_examined(facts, node) {
-        return (ground.gate == Gate::Open).then_some(SideStep::Install {
+    if preflight_done(facts, node) {
+        return (shared.gate == Gate::Open).then_some(SideStep::Install {
             node: name,
             images_only: false,
         });
@@ -166,37 +166,37 @@ fn is_stalled(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> b
     intent.distribution == Distribution::Kubeadm && down && votes
 }
 
-fn member_step(
+fn control_plane_step(
     facts: &Facts,
     intent: &Intent,
     node: &NodeIntent,
     marks: &Marks,
-    ground: &Ground<'_>,
+    shared: &Shared<'_>,
 ) -> Option<SideStep> {
     let name = &node.name;
-    let founds = ground.founding.as_ref() == Some(name);
+    let bootstraps = shared.bootstrap_node.as_ref() == Some(name);
     // The step records the bootstrap node, and keeps any CAs that exist.
-    if founds && (!marks.authority || facts.founder.is_none()) {
+    if bootstraps && (!marks.authority || facts.founder.is_none()) {
         // A machine that was installed for an earlier cluster skips the installation, so check the gate here too.
-        let open = marks.authority || (ground.gate == Gate::Open && facts.may_hold.is_empty());
+        let open = marks.authority || (shared.gate == Gate::Open && facts.may_hold.is_empty());
         return open.then(|| SideStep::CreateAuthority { node: name.clone() });
     }
     let voter = facts
         .member(&node.peer_url)
         .is_some_and(|m| !m.learner && m.started());
-    if voter || is_stalled(facts, intent, node, ground.now) {
+    if voter || is_stalled(facts, intent, node, shared.now) {
         return (!marks.finished).then(|| SideStep::Finish { node: name.clone() });
     }
     // A learner is removed and its node reset before it is prepared again.
     let unlisted = !facts.members().is_empty() && facts.member(&node.peer_url).is_none();
-    if founds || (marks.prepared && !(marks.outdated && unlisted)) {
+    if bootstraps || (marks.prepared && !(marks.outdated && unlisted)) {
         return None; // the membership change comes next
     }
     // The member list is briefly unknown after each change. That must not turn the bootstrap node into a joiner.
     if (marks.finished || marks.founded) && facts.members().is_empty() {
         return None;
     }
-    let from = authority_holder(facts, intent)?;
+    let from = ca_source(facts, intent)?;
     Some(SideStep::Prepare {
         node: name.clone(),
         from,
@@ -204,8 +204,8 @@ fn member_step(
 }
 
 /// A node that can provide the cluster's CAs.
-fn authority_holder(facts: &Facts, intent: &Intent) -> Option<NodeName> {
-    let holds = |name: &NodeName| {
+fn ca_source(facts: &Facts, intent: &Intent) -> Option<NodeName> {
+    let has_cas = |name: &NodeName| {
         let known = facts.node(name);
         known.connected
             && known
@@ -213,11 +213,11 @@ fn authority_holder(facts: &Facts, intent: &Intent) -> Option<NodeName> {
                 .known()
                 .is_some_and(|m| m.authority || m.finished)
     };
-    let stays = |name: &NodeName| holds(name) && !intent.is_leaving(name);
+    let stays = |name: &NodeName| has_cas(name) && !intent.is_leaving(name);
     let founder = facts.founder.clone().filter(stays);
     founder
         .or_else(|| facts.nodes.keys().find(|name| stays(name)).cloned())
-        .or_else(|| facts.nodes.keys().find(|name| holds(name)).cloned())
+        .or_else(|| facts.nodes.keys().find(|name| has_cas(name)).cloned())
 }
 
 fn joins_via(facts: &Facts, intent: &Intent) -> Option<NodeName> {
@@ -239,12 +239,12 @@ fn endpoint_serves(facts: &Facts, intent: &Intent) -> bool {
 }
 
 /// Whether the node is installed and claimed by this cluster. An installation left by another cluster needs new preflight checks.
-fn on_its_way(facts: &Facts, node: &NodeIntent) -> bool {
+fn is_provisioning(facts: &Facts, node: &NodeIntent) -> bool {
     let marks = facts.node(&node.name).marks.known();
     marks.is_some_and(|marks| marks.claimed) && installed(facts, node)
 }
 
-fn passed(facts: &Facts, node: &NodeIntent) -> bool {
+fn passed_preflight(facts: &Facts, node: &NodeIntent) -> bool {
     let known = facts.node(&node.name);
     known
         .marks
@@ -252,7 +252,7 @@ fn passed(facts: &Facts, node: &NodeIntent) -> bool {
         .is_some_and(|m| m.preflight == node.wants.preflight)
 }
 
-fn holds_slot(facts: &Facts, node: &NodeName) -> bool {
+fn holds_lock(facts: &Facts, node: &NodeName) -> bool {
     facts
         .change
         .as_ref()

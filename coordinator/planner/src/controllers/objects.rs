@@ -19,59 +19,59 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     }) {
         return steps;
     }
-    let asked = facts
+    let pending = facts
         .objects
         .known()
         .is_some_and(|it| !it.serving_requests.is_empty());
-    if asked {
+    if pending {
         steps.push(SideStep::ApproveServing { via: via.clone() });
     }
     if uploads_config(facts, intent, &via) {
         steps.push(SideStep::UploadConfig { via: via.clone() });
     } else if let Some(wanted) = &intent.manifests
-        && !marked(facts, |marks| &marks.manifests == wanted)
+        && !any_marker(facts, |marks| &marks.manifests == wanted)
         && !images::are_pending(facts, intent)
     {
         steps.push(SideStep::ApplyManifests { via: via.clone() });
     }
     // Only control planes hold these markers. Collect them once, to avoid a pass over all nodes for each node.
-    let tell = facts.nodes.iter().filter_map(|(name, node)| {
+    let markers = facts.nodes.iter().filter_map(|(name, node)| {
         let marks = node.marks.known()?;
         (!marks.configured.is_empty()).then_some((name, marks))
     });
-    let tell: Vec<(&NodeName, &Marks)> = tell.collect();
+    let markers: Vec<(&NodeName, &Marks)> = markers.collect();
     for node in &intent.nodes {
         let leaves = intent.is_leaving(&node.name);
         if leaves || !joined(facts, node) || !node.runs_workloads() {
             continue;
         }
-        steps.extend(configures(facts, intent, node, &tell, &via));
+        steps.extend(configure_node(facts, intent, node, &markers, &via));
     }
     steps
 }
 
 /// The step also runs on every control plane with an outdated marker, which would otherwise count as done if that value were desired
 /// again.
-fn configures(
+fn configure_node(
     facts: &Facts,
     intent: &Intent,
     node: &NodeIntent,
-    tell: &[(&NodeName, &Marks)],
+    markers: &[(&NodeName, &Marks)],
     via: &NodeName,
 ) -> Option<SideStep> {
     let wanted = node.wants.configure.as_ref();
-    let said = || {
-        let said = tell
+    let recorded = || {
+        let recorded = markers
             .iter()
             .map(|(on, marks)| (*on, marks.configured.get(&node.name)));
-        said.filter_map(|(on, digest)| Some((on, digest.filter(|it| !it.0.is_empty())?)))
+        recorded.filter_map(|(on, digest)| Some((on, digest.filter(|it| !it.0.is_empty())?)))
     };
-    let can = |on: &NodeName| {
+    let serving = |on: &NodeName| {
         let member = intent.node(on);
         member.is_some_and(|it| serves(facts, intent, it) == Some(true))
     };
-    let outdated = said().find(|(on, digest)| Some(*digest) != wanted && can(on));
-    let done = wanted.is_none() || said().any(|(_, digest)| Some(digest) == wanted);
+    let outdated = recorded().find(|(on, digest)| Some(*digest) != wanted && serving(on));
+    let done = wanted.is_none() || recorded().any(|(_, digest)| Some(digest) == wanted);
     let via = match outdated {
         Some((on, _)) => on,
         None if done => return None,
@@ -83,7 +83,7 @@ fn configures(
     })
 }
 
-fn marked(facts: &Facts, holds: impl Fn(&Marks) -> bool) -> bool {
+fn any_marker(facts: &Facts, holds: impl Fn(&Marks) -> bool) -> bool {
     facts
         .nodes
         .values()

@@ -10,11 +10,11 @@ use crate::model::{Distribution, Facts, Intent, NodeName, SideStep, Skill, StepK
 
 /// The orphaned Node objects, and what happens to each.
 pub fn objects<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a NodeName, Fate)> {
-    let strangers = facts
+    let orphans = facts
         .strangers
         .iter()
         .filter(|(name, _)| intent.node(name).is_none());
-    strangers
+    orphans
         .map(|(name, object)| match object.ready || object.reported {
             true => (name, Fate::Shown),
             false => (name, Fate::after(object.seen_since, intent, now)),
@@ -27,16 +27,16 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     let due = objects(facts, intent, now)
         .into_iter()
         .filter(|(_, fate)| fate.is_due());
-    let may = |name: &NodeName| {
+    let startable = |name: &NodeName| {
         !facts.is_running(StepKind::DeleteNode, name)
             && facts.backoff(StepKind::DeleteNode, name, now).is_none()
     };
     // Up to Kubernetes 1.32 a joiner's kubelet uses the endpoint, and so registers before its etcd member is added.
-    let given_up = |name: &&NodeName| facts.trouble(StepKind::AddMember, name).is_some();
+    let failed_join = |name: &&NodeName| facts.trouble(StepKind::AddMember, name).is_some();
     let names: Vec<&NodeName> = due
         .map(|(name, _)| name)
-        .chain(facts.dirty_objects.iter().filter(given_up))
-        .filter(|name| may(name))
+        .chain(facts.dirty_objects.iter().filter(failed_join))
+        .filter(|name| startable(name))
         .take(MAX_ORDERS_PER_NODE)
         .collect();
     if names.is_empty() || intent.distribution == Distribution::Etcd {

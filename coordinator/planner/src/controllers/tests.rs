@@ -7,7 +7,7 @@ use crate::testing::*;
 const WORKERS: usize = MAX_PARALLEL_INSTALLS + 1;
 
 /// One control plane, and many unlabelled workers that are either installed or joined.
-fn many(joined: bool) -> (Facts, Intent) {
+fn large_cluster(joined: bool) -> (Facts, Intent) {
     let (mut facts, mut intent) = (healthy(1), intent(1));
     intent.distribution = Distribution::Kubeadm;
     for n in 2..WORKERS + 2 {
@@ -32,7 +32,7 @@ fn many(joined: bool) -> (Facts, Intent) {
 }
 
 /// Starts one round's steps and checks that no more of this kind follow. Returns the number of this kind, and the total.
-fn most_at_once(facts: &mut Facts, intent: &Intent, kind: StepKind) -> (usize, usize) {
+fn start_round(facts: &mut Facts, intent: &Intent, kind: StepKind) -> (usize, usize) {
     let now = controller_steps(facts, intent, NOW);
     facts.running = now
         .iter()
@@ -49,18 +49,18 @@ fn most_at_once(facts: &mut Facts, intent: &Intent, kind: StepKind) -> (usize, u
 }
 
 #[test]
-fn a_member_gets_a_few_orders_at_a_time() {
-    let (mut facts, intent) = many(true);
-    let (labels, all) = most_at_once(&mut facts, &intent, StepKind::ConfigureNode);
+fn orders_per_node_are_limited() {
+    let (mut facts, intent) = large_cluster(true);
+    let (labels, all) = start_round(&mut facts, &intent, StepKind::ConfigureNode);
     assert_eq!((labels, all), (MAX_ORDERS_PER_NODE, MAX_ORDERS_PER_NODE));
     facts.running.truncate(MAX_ORDERS_PER_NODE - 1);
     assert_eq!(controller_steps(&facts, &intent, NOW).len(), 1);
 }
 
 #[test]
-fn workers_join_side_by_side_up_to_a_bound() {
-    let (mut facts, intent) = many(false);
-    let (joins, _) = most_at_once(&mut facts, &intent, StepKind::JoinWorker);
+fn parallel_joins_are_limited() {
+    let (mut facts, intent) = large_cluster(false);
+    let (joins, _) = start_round(&mut facts, &intent, StepKind::JoinWorker);
     assert_eq!(joins, MAX_PARALLEL_JOINS);
     facts.running.truncate(MAX_PARALLEL_JOINS - 3);
     assert_eq!(controller_steps(&facts, &intent, NOW).len(), 3);
@@ -74,17 +74,17 @@ fn workers_join_side_by_side_up_to_a_bound() {
 }
 
 #[test]
-fn nodes_install_side_by_side_up_to_a_bound() {
-    let (mut facts, mut intent) = many(false);
+fn parallel_installs_are_limited() {
+    let (mut facts, mut intent) = large_cluster(false);
     for node in intent.nodes.iter_mut().filter(|it| !it.member) {
         node.wants.install = Digest("other".into());
     }
-    let (installs, _) = most_at_once(&mut facts, &intent, StepKind::Install);
+    let (installs, _) = start_round(&mut facts, &intent, StepKind::Install);
     assert_eq!(installs, MAX_PARALLEL_INSTALLS);
 }
 
 #[test]
-fn the_founder_is_not_prepared_to_join_while_the_list_is_unknown() {
+fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
     let (mut facts, intent) = (healthy(2), intent(2));
     facts.formed = true;
     facts.etcd.list = MemberList::Unknown;
@@ -100,7 +100,7 @@ fn the_founder_is_not_prepared_to_join_while_the_list_is_unknown() {
 
 /// An installation left by an earlier cluster does not show that the machine suits this one.
 #[test]
-fn installed_machines_are_examined_before_a_cluster_is_formed_of_them() {
+fn installed_machines_pass_preflight_before_the_bootstrap() {
     let intent = intent(2);
     let machine = |preflight: &str, claimed: bool| {
         let marks = Marks {
@@ -128,18 +128,18 @@ fn installed_machines_are_examined_before_a_cluster_is_formed_of_them() {
     unfit.preflight_fatal.push("Port-2379: in use".into());
     assert_eq!(now(unfit), []);
     assert_eq!(now(machine("p", false)), form);
-    assert_eq!(now(machine("another", true)), form, "it joins already");
+    assert_eq!(now(machine("another", true)), form, "it is already joining");
 }
 
 #[test]
-fn only_what_the_cluster_has_made_is_reset() {
+fn only_a_node_with_state_of_this_cluster_is_reset() {
     let (mut facts, intent) = (healthy(2), intent(3));
     facts.dirty = [name("n3")].into();
     let reset = SideStep::Reset { node: name("n3") };
     for (found, resets) in [
         (prepared_node(), true),
         (fresh_node(), false),
-        (unheard_node(), false),
+        (reconnecting_node(), false),
     ] {
         facts.nodes.insert(name("n3"), found);
         assert_eq!(
@@ -151,7 +151,7 @@ fn only_what_the_cluster_has_made_is_reset() {
 
 /// The cluster was bootstrapped after the backup from which the coordinator was restored.
 #[test]
-fn who_has_formed_a_cluster_is_put_on_record_again() {
+fn a_bootstrap_node_that_is_missing_from_the_record_is_recorded_again() {
     let intent = intent(3);
     let mut facts = Facts {
         founder: None,
@@ -160,22 +160,22 @@ fn who_has_formed_a_cluster_is_put_on_record_again() {
     facts.nodes.insert(name("n3"), fresh_node());
     let forms = |facts: &Facts| -> Vec<NodeName> {
         let steps = controller_steps(facts, &intent, NOW);
-        let forming = steps
+        let bootstrap_lock = steps
             .iter()
             .filter(|it| it.kind() == StepKind::CreateAuthority);
-        forming.map(|it| it.subject().clone()).collect()
+        bootstrap_lock.map(|it| it.subject().clone()).collect()
     };
     assert_eq!(forms(&facts), [name("n1")]);
     let mut away = facts.clone();
-    away.nodes.insert(name("n1"), unheard_node());
+    away.nodes.insert(name("n1"), reconnecting_node());
     assert_eq!(forms(&away), [], "n1 is waited for");
     facts.founder = Some(name("n1"));
     assert_eq!(forms(&facts), [], "it is on record");
 }
 
 #[test]
-fn a_request_for_a_certificate_is_no_reason_to_apply() {
-    let (mut facts, mut intent) = many(true);
+fn a_pending_csr_does_not_unsettle_the_cluster() {
+    let (mut facts, mut intent) = large_cluster(true);
     intent
         .nodes
         .iter_mut()
@@ -196,7 +196,7 @@ fn a_request_for_a_certificate_is_no_reason_to_apply() {
 }
 
 #[test]
-fn an_operation_does_not_end_before_the_foreign_balancer_is_proven() {
+fn an_apply_waits_until_the_external_balancer_is_verified() {
     let outcome = |facts: &Facts, intent: &Intent| round::next(facts, intent, NOW).outcome;
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::External;
@@ -204,9 +204,7 @@ fn an_operation_does_not_end_before_the_foreign_balancer_is_proven() {
     facts.verify = true;
     assert_eq!(outcome(&facts, &intent), Outcome::Working);
     // A member that was just promoted is not known to serve yet.
-    if let MemberList::Known(members) = &mut facts.etcd.list {
-        members[2].health = Observed::Unknown;
-    }
+    members_mut(&mut facts)[2].health = Observed::Unknown;
     assert_eq!(controller_steps(&facts, &intent, NOW), []);
     assert_eq!(outcome(&facts, &intent), Outcome::Working);
     facts.proven = intent.members().map(|node| node.name.clone()).collect();
@@ -215,7 +213,7 @@ fn an_operation_does_not_end_before_the_foreign_balancer_is_proven() {
 
 /// Each row has the markers of two control planes, the desired digest, and the control plane that runs the step.
 #[test]
-fn labels_are_changed_back_and_taken_away() {
+fn labels_can_be_reverted_and_removed() {
     let rows = [
         ([None, None], Some("a"), Some("n1")),
         ([Some("a"), None], Some("a"), None),
@@ -248,14 +246,12 @@ fn labels_are_changed_back_and_taken_away() {
 
 /// That node may have a fatal finding, which would forbid any change.
 #[test]
-fn nothing_is_installed_while_a_node_may_yet_return() {
+fn nothing_is_installed_while_a_node_may_reconnect() {
     let (mut facts, intent) = (Facts::default(), intent(2));
     let mut passed = fresh_node();
-    if let Observed::Known(marks) = &mut passed.marks {
-        marks.preflight = Digest("p".into());
-    }
+    known_mut(&mut passed.marks).preflight = Digest("p".into());
     facts.nodes.insert(name("n1"), passed);
-    facts.nodes.insert(name("n2"), unheard_node());
+    facts.nodes.insert(name("n2"), reconnecting_node());
     let gate = |facts: &Facts, ms: u64| preflight_gate(facts, &intent, NOW.plus(ms));
     assert_eq!(gate(&facts, 0), Gate::Pending);
     assert_eq!(gate(&facts, RECONNECT_WITHIN_MS), Gate::Open);

@@ -20,11 +20,11 @@ pub fn candidate(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let marks = |node: &NodeIntent| facts.node(&node.name).marks.known();
     let is_part = |marks: &Marks| marks.authority || marks.prepared || marks.finished;
     let formed = intent.members().any(|it| marks(it).is_some_and(is_part));
-    let founds = |node: &&NodeIntent| match formed {
+    let bootstraps = |node: &&NodeIntent| match formed {
         true => marks(node).is_some_and(|it| it.authority),
         false => facts.node(&node.name).connected,
     };
-    intent.members().find(founds).map(|it| it.name.clone())
+    intent.members().find(bootstraps).map(|it| it.name.clone())
 }
 
 /// A control plane whose markers show that it joined an existing cluster. If there is one, no node may bootstrap.
@@ -50,7 +50,7 @@ pub fn holds_nothing(node: &NodeFacts) -> bool {
 
 /// The nodes that block a bootstrap after a restore of the coordinator, because they have not reported or have lost the cluster that
 /// they bootstrapped. The list is empty while a connected node may hold the cluster, so that the operator is not told to give it up.
-pub fn possible_data_holders(facts: &Facts) -> Vec<WaitingOn> {
+fn possible_data_holders(facts: &Facts) -> Vec<WaitingOn> {
     let lost = |it: &NodeName| facts.founder.as_ref() == Some(it) && holds_nothing(facts.node(it));
     let mut members = facts.may_hold.iter();
     if members.any(|it| facts.node(it).connected && !lost(it)) {
@@ -82,12 +82,12 @@ fn begin_on(facts: &Facts, intent: &Intent, name: &NodeName, now: Time) -> Membe
     if !known.connected {
         return Membership::Wait(vec![WaitingOn::MayHoldData(name.clone())]);
     }
-    let made = known.marks.known().is_some_and(|m| m.authority);
-    let possible_data_holders = possible_data_holders(facts);
-    if !made && !possible_data_holders.is_empty() {
-        return Membership::Wait(possible_data_holders);
+    let has_cas = known.marks.known().is_some_and(|m| m.authority);
+    let holders = possible_data_holders(facts);
+    if !has_cas && !holders.is_empty() {
+        return Membership::Wait(holders);
     }
-    if !made || facts.busy(name) || !health::installed(facts, node) {
+    if !has_cas || facts.busy(name) || !health::installed(facts, node) {
         return Membership::Wait(vec![WaitingOn::NotPrepared(name.clone())]);
     }
     if let Some(wait) = facts.backoff(StepKind::Found, name, now) {
@@ -107,8 +107,8 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
     }
     let known = facts.node(node);
     // A serving member is not enough: a power failure may have lost the bootstrap's other files.
-    let founded = known.marks.known().is_some_and(|marks| marks.founded);
-    if founded
+    let bootstrapped = known.marks.known().is_some_and(|marks| marks.founded);
+    if bootstrapped
         && facts
             .member(&change.peer_url)
             .is_some_and(Member::is_healthy)

@@ -49,9 +49,9 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Membership {
             reasons.extend(not_ready);
             continue;
         }
-        let against = safety::addition_blockers(facts, node, now);
-        if !against.is_empty() {
-            return Membership::Wait(against);
+        let blockers = safety::addition_blockers(facts, node, now);
+        if !blockers.is_empty() {
+            return Membership::Wait(blockers);
         }
         let Some(via) = health::etcd_member(facts, intent) else {
             return Membership::Wait(vec![WaitingOn::NoHealthyMember]);
@@ -136,8 +136,8 @@ fn resume_with_learner(
     };
     if dead {
         // Retry with backoff but without a limit, because no other node can join until the learner is gone.
-        let trouble = facts.trouble(StepKind::RemoveMember, &change.node);
-        if trouble.is_some_and(|it| it.retry_at > now) {
+        let failure = facts.trouble(StepKind::RemoveMember, &change.node);
+        if failure.is_some_and(|it| it.retry_at > now) {
             let wait = facts.backoff(StepKind::RemoveMember, &change.node, now);
             return Membership::Wait(wait.into_iter().collect());
         }
@@ -154,8 +154,8 @@ fn resume_with_learner(
             }),
         };
     }
-    if let Some(founder) = health::unfinished_bootstrap(facts, intent) {
-        return Membership::Wait(vec![WaitingOn::ApiNotReady(founder)]);
+    if let Some(bootstrapping) = health::unfinished_bootstrap(facts, intent) {
+        return Membership::Wait(vec![WaitingOn::ApiNotReady(bootstrapping)]);
     }
     match facts.backoff(StepKind::PromoteMember, &node, now) {
         Some(wait) => Membership::Wait(vec![wait]),
@@ -217,7 +217,7 @@ impl fmt::Display for Failure {
         match self {
             Failure::Step(error) => f.write_str(error),
             Failure::NotInFile => f.write_str("it is no longer in the cluster file"),
-            Failure::Silent => f.write_str("it fell silent while it joined"),
+            Failure::Silent => f.write_str("it stopped reporting during its join"),
             Failure::EtcdDown => {
                 let seconds = JOINER_DOWN_MS / 1_000;
                 write!(f, "its etcd was started but has not run for {seconds} s")
@@ -240,24 +240,24 @@ pub fn failure(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Op
         StepKind::StartMember,
         StepKind::PromoteMember,
     ];
-    let mut troubles = steps
+    let mut failures = steps
         .iter()
         .filter_map(|it| facts.trouble(*it, &change.node));
-    if let Some(trouble) = troubles.find(|it| it.given_up()) {
-        return Some(Failure::Step(trouble.last_error.clone()));
+    if let Some(failure) = failures.find(|it| it.given_up()) {
+        return Some(Failure::Step(failure.last_error.clone()));
     }
     let known = facts.node(&change.node);
     let member = facts.member(&change.peer_url);
     let ran = change.started || member.is_some_and(Member::started);
     let down = known.etcd_down_since.map(|since| now.since(since));
-    let receives = ran && down.is_none() && known.etcd_running.is(&false);
+    let syncing = ran && down.is_none() && known.etcd_running.is(&false);
     if intent.node(&change.node).is_none() {
         Some(Failure::NotInFile)
     } else if known.is_silent(JOINER_SILENT_MS, now) {
         Some(Failure::Silent)
     } else if ran && down.is_some_and(|ms| ms >= JOINER_DOWN_MS) {
         Some(Failure::EtcdDown)
-    } else if receives && now.since(change.since) >= JOINER_SYNC_MS {
+    } else if syncing && now.since(change.since) >= JOINER_SYNC_MS {
         Some(Failure::NeverCaughtUp)
     } else {
         let outdated = known.marks.known().is_some_and(|it| it.outdated);

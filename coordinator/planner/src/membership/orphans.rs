@@ -43,7 +43,7 @@ impl Fate {
 
 /// The orphaned members and what happens to each, except one that is being removed.
 pub fn members<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Member, Fate)> {
-    let strays = facts.members().iter().filter(|member| {
+    let orphans = facts.members().iter().filter(|member| {
         let change = facts.change.as_ref();
         intent.by_peer_url(&member.peer_url).is_none()
             && change.is_none_or(|change| change.peer_url != member.peer_url)
@@ -52,7 +52,7 @@ pub fn members<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Mem
         true => Fate::Shown,
         false => Fate::after(member.seen_since, intent, now),
     };
-    strays.map(|member| (member, fate(member))).collect()
+    orphans.map(|member| (member, fate(member))).collect()
 }
 
 /// The name that stands in for a node in the removal of an orphaned member.
@@ -62,10 +62,10 @@ pub fn subject(member: u64) -> NodeName {
 
 /// The change that an orphaned or stale member is due for. Learners go first, because a learner blocks all joins.
 pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
-    if let Some(stray) = intent.orphan_removal()
-        && let Some(member) = facts.members().iter().find(|it| it.id == stray.member)
+    if let Some(orphan) = intent.orphan_removal()
+        && let Some(member) = facts.members().iter().find(|it| it.id == orphan.member)
     {
-        return Some(drop(facts, intent, member, now).unwrap_or_else(Membership::Wait));
+        return Some(begin_removal(facts, intent, member, now).unwrap_or_else(Membership::Wait));
     }
     // The learner of a node that is being removed is left to that removal.
     let stays = |member: &Member| {
@@ -80,25 +80,25 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
         let mut waits = vec![WaitingOn::LearnerPresent {
             peer_url: learner.peer_url.clone(),
         }];
-        if due(facts, intent, learner, now) {
-            match drop(facts, intent, learner, now) {
+        if is_due(facts, intent, learner, now) {
+            match begin_removal(facts, intent, learner, now) {
                 Ok(begins) => return Some(begins),
-                Err(against) => waits.extend(against),
+                Err(blockers) => waits.extend(blockers),
             }
         }
         return Some(Membership::Wait(waits));
     }
     let mut unstarted = facts.members().iter().filter(|member| !member.started());
-    let voter = unstarted.find(|member| due(facts, intent, member, now))?;
-    drop(facts, intent, voter, now).ok()
+    let voter = unstarted.find(|member| is_due(facts, intent, member, now))?;
+    begin_removal(facts, intent, voter, now).ok()
 }
 
 /// Whether the member may be removed automatically. A listed node's member is dead if its agent is connected and sees no etcd. An orphan
 /// is dead only if it never started, and so is the learner of a silent node, whose join may not be on record.
-fn due(facts: &Facts, intent: &Intent, member: &Member, now: Time) -> bool {
+fn is_due(facts: &Facts, intent: &Intent, member: &Member, now: Time) -> bool {
     let Some(node) = intent.by_peer_url(&member.peer_url) else {
-        let strays = members(facts, intent, now);
-        return strays
+        let orphans = members(facts, intent, now);
+        return orphans
             .iter()
             .any(|(it, fate)| it.id == member.id && fate.is_due());
     };
@@ -107,11 +107,11 @@ fn due(facts: &Facts, intent: &Intent, member: &Member, now: Time) -> bool {
     let prepared_by_us = known.marks.known().is_some_and(|it| it.prepared);
     let dead = known.connected && known.etcd_running.is(&false);
     let silent = known.is_silent(UNREACHABLE_AFTER_MS, now);
-    let blank = member.learner && !member.started();
-    (dead && member.learner && prepared_by_us) || (old && (dead || (silent && blank)))
+    let empty = member.learner && !member.started();
+    (dead && member.learner && prepared_by_us) || (old && (dead || (silent && empty)))
 }
 
-fn drop(
+fn begin_removal(
     facts: &Facts,
     intent: &Intent,
     member: &Member,
@@ -128,7 +128,7 @@ fn drop(
         since: now,
         started: false,
     };
-    let step = removal(facts, intent, &change.node, member, now)?;
+    let step = removal_step(facts, intent, &change.node, member, now)?;
     Ok(Membership::Begin(change, step))
 }
 
@@ -142,13 +142,13 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
         return Membership::Complete(node.clone());
     };
     if facts.is_given_up(StepKind::RemoveMember, node)
-        || (member.started() && !by_word(intent, member))
+        || (member.started() && !is_requested(intent, member))
     {
         return Membership::Release(node.clone());
     }
-    match removal(facts, intent, node, member, now) {
+    match removal_step(facts, intent, node, member, now) {
         Ok(step) => Membership::Continue(step),
-        Err(against) => release_or_wait(node, against),
+        Err(blockers) => release_or_wait(node, blockers),
     }
 }
 
@@ -166,21 +166,21 @@ pub fn resume_stale(facts: &Facts, intent: &Intent, change: &Change, now: Time) 
         Some(_) if facts.is_given_up(StepKind::RemoveMember, &change.node) => {
             Membership::Release(change.node.clone())
         }
-        Some(member) => match removal(facts, intent, &change.node, member, now) {
+        Some(member) => match removal_step(facts, intent, &change.node, member, now) {
             Ok(step) => Membership::Continue(step),
-            Err(against) => release_or_wait(&change.node, against),
+            Err(blockers) => release_or_wait(&change.node, blockers),
         },
     }
 }
 
-fn by_word(intent: &Intent, member: &Member) -> bool {
+fn is_requested(intent: &Intent, member: &Member) -> bool {
     intent
         .orphan_removal()
         .is_some_and(|it| it.member == member.id)
 }
 
 /// The rules are checked before each attempt.
-fn removal(
+fn removal_step(
     facts: &Facts,
     intent: &Intent,
     node: &NodeName,
@@ -190,16 +190,16 @@ fn removal(
     if let Some(wait) = facts.backoff(StepKind::RemoveMember, node, now) {
         return Err(vec![wait]);
     }
-    let mut against = safety::removal_blockers(facts, member, now);
+    let mut blockers = safety::removal_blockers(facts, member, now);
     // An orphan that leads has no agent, so the agent that removes it transfers the leadership first.
-    against.retain(|it| *it != WaitingOn::LeaderGone);
-    if !against.is_empty() {
-        return Err(against);
+    blockers.retain(|it| *it != WaitingOn::LeaderGone);
+    if !blockers.is_empty() {
+        return Err(blockers);
     }
     let via = health::etcd_member(facts, intent).ok_or_else(|| vec![WaitingOn::NoHealthyMember])?;
     // The learner of a failed join may have started.
-    let of_nobody = intent.by_peer_url(&member.peer_url).is_none();
-    let unstarted = !by_word(intent, member) && (of_nobody || !member.learner);
+    let orphaned = intent.by_peer_url(&member.peer_url).is_none();
+    let unstarted = !is_requested(intent, member) && (orphaned || !member.learner);
     let old = facts.too_old(&via, Skill::Unstarted);
     if let Some(old) = old.filter(|_| unstarted) {
         return Err(vec![old]);

@@ -30,7 +30,7 @@ pub fn undone(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Str
 
 /// Why the lock is released with the members unchanged.
 pub fn released(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> String {
-    let against = if change.kind == ChangeKind::Join {
+    let blockers = if change.kind == ChangeKind::Join {
         let node = intent.node(&change.node);
         node.map(|node| safety::addition_blockers(facts, node, now))
     } else {
@@ -44,9 +44,13 @@ pub fn released(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> S
         let member = facts.member(&change.peer_url);
         member.map(|member| safety::removal_blockers(facts, member, now))
     };
-    let against: Vec<String> = against.iter().flatten().map(WaitingOn::to_string).collect();
-    match against.is_empty() {
+    let blockers: Vec<String> = blockers
+        .iter()
+        .flatten()
+        .map(WaitingOn::to_string)
+        .collect();
+    match blockers.is_empty() {
         true => "its member has started in the meantime".to_owned(),
-        false => against.join("; "),
+        false => blockers.join("; "),
     }
 }

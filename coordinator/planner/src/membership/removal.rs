@@ -22,7 +22,7 @@ pub fn begin(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> Me
     let change = Change::new(ChangeKind::Leave, &node.name, &node.peer_url, now);
     match removal_step(facts, intent, &node.name, member, now) {
         Ok(step) => Membership::Begin(change, step),
-        Err(against) => Membership::Wait(against),
+        Err(blockers) => Membership::Wait(blockers),
     }
 }
 
@@ -41,30 +41,30 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
     if let Some(wait) = facts.backoff(StepKind::RemoveMember, &change.node, now) {
         return Membership::Wait(vec![wait]);
     }
-    let is_back = restart::runs(facts, intent) || restart::starts(facts, &change.node);
+    let restarted = restart::runs(facts, intent) || restart::is_starting(facts, &change.node);
     match removal_step(facts, intent, &change.node, member, now) {
         // The member was restarted and has clients again, so it must be stopped first.
-        Ok(_) if is_back && safety::can_stop(members, member) => {
+        Ok(_) if restarted && safety::can_stop(members, member) => {
             Membership::Release(change.node.clone())
         }
-        Err(_) if is_back => Membership::Release(change.node.clone()),
+        Err(_) if restarted => Membership::Release(change.node.clone()),
         Ok(step) => Membership::Continue(step),
-        Err(against) => release_or_wait(&change.node, against),
+        Err(blockers) => release_or_wait(&change.node, blockers),
     }
 }
 
 /// An unstarted member or a learner blocks other removals, and removing it needs the lock. Waiting for it with the lock held would
 /// deadlock.
-pub fn release_or_wait(node: &NodeName, against: Vec<WaitingOn>) -> Membership {
-    let needs_slot = |it: &WaitingOn| {
+pub fn release_or_wait(node: &NodeName, blockers: Vec<WaitingOn>) -> Membership {
+    let needs_lock = |it: &WaitingOn| {
         matches!(
             it,
             WaitingOn::LearnerPresent { .. } | WaitingOn::MemberNotStarted { .. }
         )
     };
-    match against.iter().any(needs_slot) {
+    match blockers.iter().any(needs_lock) {
         true => Membership::Release(node.clone()),
-        false => Membership::Wait(against),
+        false => Membership::Wait(blockers),
     }
 }
 
@@ -76,9 +76,9 @@ fn removal_step(
     member: &Member,
     now: Time,
 ) -> Result<MembershipStep, Vec<WaitingOn>> {
-    let against = safety::removal_blockers(facts, member, now);
-    if !against.is_empty() {
-        return Err(against);
+    let blockers = safety::removal_blockers(facts, member, now);
+    if !blockers.is_empty() {
+        return Err(blockers);
     }
     let via = health::etcd_member(facts, intent).filter(|via| via != node);
     let via = via.ok_or_else(|| vec![WaitingOn::NoHealthyMember])?;

@@ -13,33 +13,34 @@ pub const AFTER_MS: u64 = 10_000;
 
 /// This applies whatever the state of the removal is, including one that has failed or is waiting for storage.
 pub fn step(facts: &Facts, intent: &Intent, now: Time) -> Option<SideStep> {
-    let node = leaver(intent)?;
+    let node = removed_member(intent)?;
     let name = &node.name;
-    let stands = intent.removal()?.stopped
+    let stopped = intent.removal()?.stopped
         && presence(facts, node) == Presence::Here
         && facts.node(name).etcd_running == Observed::Known(false);
     // If no other member is connected, the coordinator itself may be partitioned.
     let mut others = intent.members().filter(|it| it.name != *name);
-    let missed = now.since(facts.etcd.unknown_since?) >= AFTER_MS
+    let quorum_lost = now.since(facts.etcd.unknown_since?) >= AFTER_MS
         && others.any(|it| facts.node(&it.name).connected);
     let kinds = [StepKind::StopServing, StepKind::StartNode, StepKind::Reset];
-    let free = !kinds.into_iter().any(|kind| facts.is_running(kind, name))
+    let startable = !kinds.into_iter().any(|kind| facts.is_running(kind, name))
         && facts.backoff(StepKind::StartNode, name, now).is_none();
-    (stands && missed && free).then(|| SideStep::StartNode { node: name.clone() })
+    (stopped && quorum_lost && startable).then(|| SideStep::StartNode { node: name.clone() })
 }
 
-pub fn starts(facts: &Facts, node: &NodeName) -> bool {
+pub fn is_starting(facts: &Facts, node: &NodeName) -> bool {
     facts.is_running(StepKind::StartNode, node)
 }
 
 /// Whether the member runs again, for example after a reboot. Its removal can then be cancelled in favour of removing the failed voter.
 pub fn runs(facts: &Facts, intent: &Intent) -> bool {
-    leaver(intent).is_some_and(|it| facts.node(&it.name).etcd_running == Observed::Known(true))
+    removed_member(intent)
+        .is_some_and(|it| facts.node(&it.name).etcd_running == Observed::Known(true))
 }
 
 /// The member that is being removed. A Kubernetes control plane is exempt, since its etcd runs until it is removed.
-fn leaver(intent: &Intent) -> Option<&NodeIntent> {
-    let leaving = intent.removal().filter(|it| !it.removed && !it.reset)?;
-    let node = intent.node(&leaving.node)?;
+fn removed_member(intent: &Intent) -> Option<&NodeIntent> {
+    let removal = intent.removal().filter(|it| !it.removed && !it.reset)?;
+    let node = intent.node(&removal.node)?;
     (node.member && intent.distribution == Distribution::Etcd).then_some(node)
 }

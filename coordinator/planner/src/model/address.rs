@@ -25,7 +25,7 @@ mod tests {
     use crate::testing::address;
 
     #[test]
-    fn addresses_are_written_as_files_hold_them() {
+    fn addresses_are_formatted_as_in_kubeconfigs() {
         for (host, text) in [
             ("10.0.0.1", "10.0.0.1:6443"),
             ("fd00::1", "[fd00::1]:6443"),

@@ -148,7 +148,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn finds_what_going_through_finds(
+        fn lookups_match_a_linear_search_after_mutation(
             entries in proptest::collection::vec(("[a-e]", "[a-e]"), 0..20),
             more in ("[a-e]", "[a-e]"),
             name in "[a-e]",

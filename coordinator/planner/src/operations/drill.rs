@@ -87,30 +87,30 @@ pub fn against(facts: &Facts, intent: &Intent, drill: &Drill) -> Vec<WaitingOn> 
     let Some(node) = intent.node(&drill.node) else {
         return vec![WaitingOn::NodeLost(drill.node.clone())];
     };
-    let mut against = Vec::new();
+    let mut blockers = Vec::new();
     for name in [&drill.node, &drill.observer] {
         if !facts.node(name).connected {
-            against.push(WaitingOn::Offline(name.clone()));
+            blockers.push(WaitingOn::Offline(name.clone()));
         }
-        against.extend(facts.too_old(name, Skill::Drill));
+        blockers.extend(facts.too_old(name, Skill::Drill));
     }
-    against.dedup();
+    blockers.dedup();
     let members = match facts.member_list() {
         Ok(members) => members,
         Err(wait) => {
-            against.push(wait);
-            return against;
+            blockers.push(wait);
+            return blockers;
         }
     };
     if takes_member(drill, node) {
-        against.extend(costs_quorum(members, node));
+        blockers.extend(costs_quorum(members, node));
     }
-    against.extend(safety::problems(members));
-    against.extend(unserving(facts, intent));
+    blockers.extend(safety::problems(members));
+    blockers.extend(unready_api_servers(facts, intent));
     if !drill.accept_downtime {
-        against.extend(only_way(facts, intent, drill, node));
+        blockers.extend(downtime(facts, intent, drill, node));
     }
-    against
+    blockers
 }
 
 fn takes_member(drill: &Drill, node: &NodeIntent) -> bool {
@@ -139,7 +139,7 @@ fn costs_quorum(members: &[Member], node: &NodeIntent) -> Option<WaitingOn> {
 }
 
 /// The control planes whose API server does not serve, which can happen while etcd is healthy.
-fn unserving(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
+fn unready_api_servers(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     if intent.distribution == Distribution::Etcd {
         return Vec::new();
     }
@@ -152,7 +152,7 @@ fn unserving(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
 }
 
 /// Whether clients would have no way to reach the cluster during the drill.
-fn only_way(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) -> Option<WaitingOn> {
+fn downtime(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) -> Option<WaitingOn> {
     let host = &intent.endpoint.address.host;
     let own = *host == node.address || *host == node.name.0;
     let serves = match intent.balancing {
@@ -162,12 +162,12 @@ fn only_way(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) ->
     if own && serves {
         return Some(WaitingOn::EndpointIs(node.name.clone()));
     }
-    let leads = |it: &&NodeIntent| {
+    let forwards = |it: &&NodeIntent| {
         let known = facts.node(&it.name).balancer.known();
         it.name != node.name && known.is_some_and(|it| it.running && !it.up.is_empty())
     };
     let balances = intent.balancing == Balancing::Managed && takes_balancer(drill, node);
-    (balances && intent.balancers().find(leads).is_none())
+    (balances && intent.balancers().find(forwards).is_none())
         .then(|| WaitingOn::LastBalancer(node.name.clone()))
 }
 

@@ -165,7 +165,7 @@ impl Teardown<'_> {
             Distribution::Etcd => &known.etcd_running,
             Distribution::Kubeadm => &known.api_ready,
         };
-        if restart::starts(facts, name) || *serving == Observed::Unknown {
+        if restart::is_starting(facts, name) || *serving == Observed::Unknown {
             return Some(Decision::wait([WaitingOn::StateUnknown(name.clone())]));
         }
         if serving.is(&false) {

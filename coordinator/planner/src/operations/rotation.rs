@@ -83,7 +83,7 @@ impl Operation for Rotation {
         for node in reachable::away(cx.facts, cx.intent) {
             progress.insert(
                 node,
-                Progress::waiting("cannot be reached; brought along when it returns"),
+                Progress::waiting("cannot be reached; it is updated when it returns"),
             );
         }
     }
@@ -203,10 +203,10 @@ pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
 /// Whether a node that missed a rotation is reachable again and still part of the cluster. A machine that came back empty must join
 /// again; a repair would find nothing to do there and would restart forever.
 pub fn returned(facts: &Facts, intent: &Intent) -> bool {
-    let is_part = |name: &NodeName| {
+    let has_joined = |name: &NodeName| {
         let node = intent.node(name);
         facts.node(name).marks.known().is_some()
             && node.is_some_and(|node| reachable::present(facts, node))
     };
-    facts.behind.iter().any(is_part)
+    facts.behind.iter().any(has_joined)
 }

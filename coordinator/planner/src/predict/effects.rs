@@ -33,7 +33,7 @@ pub fn apply_membership(
                 .as_ref()
                 .map(|c| c.peer_url.clone())
                 .unwrap_or_default();
-            facts.etcd.list = MemberList::Known(vec![predicted(facts, 1, node, &url, false, now)]);
+            facts.etcd.list = MemberList::Known(vec![new_member(facts, 1, node, &url, false, now)]);
             edit(facts, node, |known, marks| {
                 marks.founded = true;
                 known.etcd_running = Observed::Known(true);
@@ -42,7 +42,7 @@ pub fn apply_membership(
         }
         MembershipStep::Add { node, peer_url, .. } => {
             let id = facts.members().iter().map(|m| m.id).max().unwrap_or(0) + 1;
-            let mut learner = predicted(facts, id, node, peer_url, true, now);
+            let mut learner = new_member(facts, id, node, peer_url, true, now);
             learner.name = None;
             learner.health = Observed::Unknown;
             if let MemberList::Known(members) = &mut facts.etcd.list {
@@ -64,7 +64,7 @@ pub fn apply_membership(
             member,
             ..
         } => {
-            let voter = predicted(facts, *member, node, peer_url, false, now);
+            let voter = new_member(facts, *member, node, peer_url, false, now);
             if let MemberList::Known(members) = &mut facts.etcd.list
                 && let Some(member) = members.iter_mut().find(|m| &m.peer_url == peer_url)
             {
@@ -80,7 +80,7 @@ pub fn apply_membership(
         MembershipStep::Recover { .. } => {}
         MembershipStep::Remove { peer_url, .. } => {
             if let MemberList::Known(members) = &mut facts.etcd.list {
-                lose(members, peer_url, true);
+                move_leadership(members, peer_url, true);
                 members.retain(|m| &m.peer_url != peer_url);
             }
             facts.etcd.stable_since = Some(now);
@@ -90,7 +90,7 @@ pub fn apply_membership(
 }
 
 /// A new member that is as healthy as the existing ones.
-fn predicted(
+fn new_member(
     facts: &Facts,
     id: u64,
     node: &NodeName,
@@ -213,14 +213,14 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
             if let MemberList::Known(members) = &mut facts.etcd.list {
                 let url = members.iter().find(|it| it.id == *leader);
                 let url = url.map(|it| it.peer_url.clone()).unwrap_or_default();
-                lose(members, &url, true);
+                move_leadership(members, &url, true);
             }
         }
         SideStep::StopServing { node } => {
             let url = intent.node(node).map(|it| it.peer_url.clone());
             let kubernetes = intent.distribution == Distribution::Kubeadm;
             if let (MemberList::Known(members), Some(url)) = (&mut facts.etcd.list, url) {
-                lose(members, &url, kubernetes);
+                move_leadership(members, &url, kubernetes);
             }
             edit(facts, node, |known, _| {
                 known.etcd_running = Observed::Known(kubernetes);
@@ -293,19 +293,19 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
 }
 
 /// Moves the leadership away from the member. If its etcd stops, its health becomes unknown.
-fn lose(members: &mut [Member], peer_url: &str, still_runs: bool) {
-    let gone = members
+fn move_leadership(members: &mut [Member], peer_url: &str, still_runs: bool) {
+    let old = members
         .iter()
         .find(|m| m.peer_url == peer_url)
         .map(|m| m.id);
-    let heir = members.iter().map(|m| m.id).find(|id| Some(*id) != gone);
+    let next_leader = members.iter().map(|m| m.id).find(|id| Some(*id) != old);
     for member in members {
         match &mut member.health {
-            Observed::Known(_) if Some(member.id) == gone && !still_runs => {
+            Observed::Known(_) if Some(member.id) == old && !still_runs => {
                 member.health = Observed::Unknown;
             }
-            Observed::Known(health) if Some(health.leader) == gone => {
-                health.leader = heir.unwrap_or_default();
+            Observed::Known(health) if Some(health.leader) == old => {
+                health.leader = next_leader.unwrap_or_default();
             }
             Observed::Known(_) | Observed::Unknown => {}
         }

@@ -66,12 +66,12 @@ fn a_fresh_cluster_is_planned_to_its_end() {
 
 #[test]
 fn the_first_join_does_not_wait_for_the_others_to_be_prepared() {
-    let (mut facts, intent) = two_and_a_joiner();
+    let (mut facts, mut intent) = two_and_a_joiner();
     facts.nodes.insert(name("n3"), fresh_node());
     facts.nodes.insert(name("n4"), prepared_node());
-    let mut wish = intent;
-    wish.nodes.push(node_intent(4));
-    match round::next(&facts, &wish, NOW).membership {
+
+    intent.nodes.push(node_intent(4));
+    match round::next(&facts, &intent, NOW).membership {
         Membership::Begin(change, MembershipStep::Add { .. }) => {
             assert_eq!(change.node, name("n4"))
         }
@@ -85,8 +85,8 @@ fn one_fatal_preflight_stops_installs_everywhere() {
     for (at, node) in facts.nodes.values_mut().enumerate() {
         if at == 0 {
             node.preflight_fatal.push("Port-2379: in use".into());
-        } else if let Observed::Known(marks) = &mut node.marks {
-            marks.preflight = Digest("p".into());
+        } else {
+            markers_mut(node).preflight = Digest("p".into());
         }
     }
     let round = round::next(&facts, &intent, NOW);
@@ -125,13 +125,10 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     let dead = node_mut(&mut facts, "n3");
     dead.connected = false;
     dead.heard = Time(NOW.0 - JOINER_SILENT_MS + 1);
-    let patient = round::next(&facts, &intent, NOW).membership;
+    let early = round::next(&facts, &intent, NOW).membership;
     assert!(
-        matches!(
-            patient,
-            Membership::Continue(MembershipStep::Promote { .. })
-        ),
-        "{patient:?}"
+        matches!(early, Membership::Continue(MembershipStep::Promote { .. })),
+        "{early:?}"
     );
 
     let later = NOW.plus(1);
@@ -143,9 +140,7 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
         }) => assert_eq!(url, peer_url(3)),
         other => panic!("{other:?}"),
     }
-    if let MemberList::Known(members) = &mut facts.etcd.list {
-        members.pop();
-    }
+    members_mut(&mut facts).pop();
     assert_eq!(
         round::next(&facts, &intent, later).membership,
         Membership::Abandon(name("n3"))
@@ -164,9 +159,9 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
 
 /// Its etcd may be starting while its agent reconnects to the restarted coordinator.
 #[test]
-fn a_joiner_that_may_yet_return_is_not_dead() {
+fn a_joiner_that_may_reconnect_is_not_dead() {
     let (mut facts, intent) = joining(Some(learner(3, false)), true);
-    facts.nodes.insert(name("n3"), unheard_node());
+    facts.nodes.insert(name("n3"), reconnecting_node());
     let next = |ms: u64| round::next(&facts, &intent, NOW.plus(ms)).membership;
     let early = next(RECONNECT_WITHIN_MS - 1);
     assert!(
@@ -187,13 +182,10 @@ fn a_joiner_without_its_etcd_is_removed() {
     let down = node_mut(&mut facts, "n3");
     down.etcd_running = Observed::Known(false);
     down.etcd_down_since = Some(Time(NOW.0 - JOINER_DOWN_MS + 1));
-    let patient = round::next(&facts, &intent, NOW).membership;
+    let early = round::next(&facts, &intent, NOW).membership;
     assert!(
-        matches!(
-            patient,
-            Membership::Continue(MembershipStep::Promote { .. })
-        ),
-        "{patient:?}"
+        matches!(early, Membership::Continue(MembershipStep::Promote { .. })),
+        "{early:?}"
     );
     let gone = round::next(&facts, &intent, NOW.plus(1)).membership;
     assert!(
@@ -230,11 +222,9 @@ fn a_voter_that_failed_right_after_its_promotion_is_not_removed() {
 }
 
 #[test]
-fn nobody_joins_while_another_is_unhealthy() {
+fn an_unhealthy_member_blocks_joins() {
     let (mut facts, intent) = two_and_a_joiner();
-    if let MemberList::Known(members) = &mut facts.etcd.list {
-        members[1].health = Observed::Unknown;
-    }
+    members_mut(&mut facts)[1].health = Observed::Unknown;
     match round::next(&facts, &intent, NOW).membership {
         Membership::Wait(reasons) => {
             assert!(
@@ -252,9 +242,9 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
     let node = node_mut(&mut facts, "n3");
     node.marks = Observed::Known(Marks::default());
     if let MemberList::Known(members) = &mut facts.etcd.list {
-        let mut ghost = learner(3, false);
-        ghost.seen_since = NOW;
-        members.push(ghost);
+        let mut stale = learner(3, false);
+        stale.seen_since = NOW;
+        members.push(stale);
     }
     let wait = round::next(&facts, &intent, NOW.plus(AFTER_MS - 1)).membership;
     assert!(matches!(wait, Membership::Wait(_)), "{wait:?}");
@@ -273,10 +263,10 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
 
 /// The learner appeared after the join took the lock, and could never be removed while the lock is held.
 #[test]
-fn a_foreign_learner_ends_a_join_that_has_added_nobody() {
-    let mut stray = learner(9, false);
-    stray.seen_since = NOW;
-    let (mut facts, intent) = joining(Some(stray), false);
+fn a_foreign_learner_ends_a_join_that_has_added_no_member() {
+    let mut orphan = learner(9, false);
+    orphan.seen_since = NOW;
+    let (mut facts, intent) = joining(Some(orphan), false);
     let back = round::next(&facts, &intent, NOW).membership;
     assert_eq!(back, Membership::Release(name("n3")));
     facts.change = None;
@@ -291,12 +281,12 @@ fn a_foreign_learner_ends_a_join_that_has_added_nobody() {
 
 /// Its disk was lost after the CAs were created. The lock is released so that they can be created again.
 #[test]
-fn a_founder_that_comes_back_empty_begins_anew() {
+fn a_bootstrap_node_that_comes_back_empty_starts_over() {
     type Row = (&'static str, fn(&mut NodeFacts), bool);
     let rows: [Row; 5] = [
         ("empty", |_| {}, true),
         (
-            "its authorities are there",
+            "it still has its CAs",
             |n| {
                 n.marks = Observed::Known(Marks {
                     authority: true,
@@ -305,7 +295,7 @@ fn a_founder_that_comes_back_empty_begins_anew() {
             },
             false,
         ),
-        ("not told yet", |n| n.marks = Observed::Unknown, false),
+        ("not reported yet", |n| n.marks = Observed::Unknown, false),
         (
             "etcd runs there",
             |n| n.etcd_running = Observed::Known(true),
@@ -317,7 +307,7 @@ fn a_founder_that_comes_back_empty_begins_anew() {
             false,
         ),
     ];
-    for (what, change, anew) in rows {
+    for (what, change, starts_over) in rows {
         let mut facts = Facts {
             founder: Some(name("n1")),
             change: Some(lock(ChangeKind::Found, 1)),
@@ -329,14 +319,14 @@ fn a_founder_that_comes_back_empty_begins_anew() {
         let membership = round::next(&facts, &intent(3), NOW).membership;
         assert_eq!(
             membership == Membership::Abandon(name("n1")),
-            anew,
+            starts_over,
             "{what}: {membership:?}"
         );
     }
 }
 
 #[test]
-fn a_second_cluster_is_never_formed() {
+fn a_second_cluster_is_never_bootstrapped() {
     // The cluster is on record but cannot be observed.
     let mut facts = healthy(3);
     facts.etcd = EtcdFacts::default();
@@ -352,16 +342,14 @@ fn a_second_cluster_is_never_formed() {
 
 #[test]
 fn the_load_balancer_follows_its_members() {
-    let (mut facts, mut wish) = two_and_a_joiner();
-    wish.balancing = Balancing::Managed;
-    wish.distribution = Distribution::Etcd;
-    let mut lb = node_intent(8);
-    (lb.member, lb.balancer) = (false, true);
-    wish.nodes.push(lb);
+    let (mut facts, mut desired) = two_and_a_joiner();
+    desired.balancing = Balancing::Managed;
+    desired.distribution = Distribution::Etcd;
+    desired.nodes.push(balancer(8));
     let mut node = prepared_node();
     node.balancer = Observed::Known(BalancerFacts::default());
     facts.nodes.insert(name("n8"), node);
-    let steps = round::next(&facts, &wish, NOW).side;
+    let steps = round::next(&facts, &desired, NOW).side;
     let expected = SideStep::ConfigureBalancer {
         node: name("n8"),
         members: [name("n1"), name("n2")].into(),

@@ -4,7 +4,7 @@ use crate::testing::*;
 
 /// Each row has a change to a healthy cluster of three, and the blocker that it must cause.
 #[test]
-fn each_rule_speaks() {
+fn each_rule_blocks_a_join() {
     type Row = (&'static str, fn(&mut Facts), fn(&WaitingOn) -> bool);
     let rows: Vec<Row> = vec![
         (
@@ -102,17 +102,17 @@ fn each_rule_speaks() {
             |w| matches!(w, WaitingOn::AlreadyVoter { .. }),
         ),
     ];
-    for (what, break_it, expected) in rows {
+    for (what, change, expected) in rows {
         let mut facts = healthy(3);
-        break_it(&mut facts);
-        let against = addition_blockers(&facts, &joiner(), NOW);
-        assert!(against.iter().any(expected), "{what}: {against:?}");
+        change(&mut facts);
+        let blockers = addition_blockers(&facts, &joiner(), NOW);
+        assert!(blockers.iter().any(expected), "{what}: {blockers:?}");
     }
 }
 
 /// The third member is the one to remove, and most rows break the second.
 #[test]
-fn each_rule_speaks_against_removing() {
+fn each_rule_blocks_a_removal() {
     type Row = (&'static str, fn(&mut Facts), fn(&WaitingOn) -> bool);
     let rows: Vec<Row> = vec![
         (
@@ -173,7 +173,7 @@ fn each_rule_speaks_against_removing() {
             |w| matches!(w, WaitingOn::LeadersDisagree),
         ),
         (
-            "or terms",
+            "those that stay are in different terms",
             |f| health_mut(f, 1).term = 99,
             |w| matches!(w, WaitingOn::TermsDisagree),
         ),
@@ -199,28 +199,26 @@ fn each_rule_speaks_against_removing() {
         (
             "the last voter",
             |f| {
-                if let MemberList::Known(members) = &mut f.etcd.list {
-                    members.drain(..2);
-                }
+                members_mut(f).drain(..2);
             },
             |w| matches!(w, WaitingOn::LastVoter),
         ),
     ];
-    for (what, break_it, expected) in rows {
+    for (what, change, expected) in rows {
         let mut facts = healthy(3);
         let target = members_mut(&mut facts)[2].clone();
-        break_it(&mut facts);
+        change(&mut facts);
         let target = match &facts.etcd.list {
             MemberList::Known(members) => members.last().cloned().unwrap_or(target),
             MemberList::Unknown | MemberList::Conflict(_) => target,
         };
-        let against = removal_blockers(&facts, &target, NOW);
-        assert!(against.iter().any(expected), "{what}: {against:?}");
+        let blockers = removal_blockers(&facts, &target, NOW);
+        assert!(blockers.iter().any(expected), "{what}: {blockers:?}");
     }
 }
 
 #[test]
-fn a_member_may_go_if_the_others_can_do_without_it() {
+fn a_member_can_be_removed_if_the_others_keep_their_quorum() {
     let mut facts = healthy(3);
     let third = members_mut(&mut facts)[2].clone();
     assert_eq!(removal_blockers(&facts, &third, NOW), vec![]);
@@ -246,23 +244,21 @@ fn a_member_may_go_if_the_others_can_do_without_it() {
 }
 
 #[test]
-fn nothing_speaks_against_a_healthy_cluster() {
+fn a_healthy_cluster_has_no_blockers() {
     assert_eq!(addition_blockers(&healthy(3), &joiner(), NOW), vec![]);
 }
 
 #[test]
 fn a_single_voter_need_not_wait() {
     let mut facts = healthy(3);
-    if let MemberList::Known(members) = &mut facts.etcd.list {
-        members.truncate(1);
-    }
+    members_mut(&mut facts).truncate(1);
     facts.etcd.stable_since = None;
     assert_eq!(addition_blockers(&facts, &joiner(), NOW), vec![]);
 }
 
 /// The member still serves, and can be removed.
 #[test]
-fn a_large_database_holds_up_joins_only() {
+fn a_large_database_blocks_only_joins() {
     let mut facts = healthy(3);
     health_mut(&mut facts, 1).db_size = DEFAULT_DB_QUOTA;
     assert_eq!(healthy_voters(facts.members()), 3);

@@ -14,9 +14,7 @@ fn cluster() -> (Facts, Intent) {
     intent.dead_nodes.after_ms = AFTER;
     let mut facts = healthy(3);
     for n in 4..=5 {
-        let mut node = node_intent(n);
-        (node.member, node.worker) = (false, true);
-        intent.nodes.push(node);
+        intent.nodes.push(worker(n));
         facts.nodes.insert(name(&format!("n{n}")), prepared_node());
     }
     for known in facts.nodes.values_mut() {
@@ -54,7 +52,7 @@ fn taint(node: &str) -> SideStep {
 }
 
 #[test]
-fn nothing_is_done_while_nobody_is_silent() {
+fn nothing_is_done_while_no_node_is_silent() {
     let (facts, intent) = cluster();
     assert_eq!(next(&facts, &intent, NOW), Dead::default());
     assert!(watched(&facts, &intent).is_empty());
@@ -73,11 +71,11 @@ fn a_dead_node_is_tainted() {
     }
 }
 
-type Break = fn(&mut Facts, &mut Intent);
+type Edit = fn(&mut Facts, &mut Intent);
 
 #[test]
-fn each_rule_speaks() {
-    let rows: [(&str, &str, Break); 17] = [
+fn each_rule_blocks_the_taint() {
+    let rows: [(&str, &str, Edit); 17] = [
         ("", "the policy is off", |_, i| {
             i.dead_nodes.policy = Policy::Off
         }),
@@ -97,14 +95,18 @@ fn each_rule_speaks() {
                 life(f, "n3").silent_since = Observed::Known(Some(Time(NOW.0 - AFTER + 1)));
             },
         ),
-        ("in 1 s", "its agent may yet return", |f, _| {
+        ("in 1 s", "its agent may still reconnect", |f, _| {
             let node = node_mut(f, "n3");
             (node.met, node.heard) = (false, Time(NOW.0 - RECONNECT_WITHIN_MS + 1));
         }),
-        ("no control plane tells", "its lease is unknown", |f, _| {
-            life(f, "n3").lease = Observed::Unknown;
-        }),
-        ("no control plane tells", "it has no Node", |f, _| {
+        (
+            "no control plane reports",
+            "its lease is unknown",
+            |f, _| {
+                life(f, "n3").lease = Observed::Unknown;
+            },
+        ),
+        ("no control plane reports", "it has no Node", |f, _| {
             life(f, "n3").object = Observed::Unknown;
         }),
         ("in 15 s", "its lease was renewed just now", |f, _| {
@@ -113,18 +115,18 @@ fn each_rule_speaks() {
                 unchanged_since: NOW,
             });
         }),
-        ("no etcd member tells", "its peer is unknown", |f, _| {
+        ("no etcd member reports", "its peer is unknown", |f, _| {
             life(f, "n3").peer_away_since = Observed::Unknown;
         }),
         (
-            "its etcd member answers the leader",
+            "its etcd member responds to the leader",
             "its peer is connected",
             |f, _| {
                 life(f, "n3").peer_away_since = Observed::Known(None);
             },
         ),
         (
-            "no etcd member tells",
+            "no etcd member reports",
             "the member list is unknown",
             |f, _| {
                 f.etcd.list = MemberList::Unknown;
@@ -144,7 +146,7 @@ fn each_rule_speaks() {
         ("2 healthy workers, 3", "too few workers", |_, i| {
             i.dead_nodes.min_healthy_workers = Some(3);
         }),
-        ("stops its pods by itself", "it may run its pods", |_, i| {
+        ("fences itself", "it may run its pods", |_, i| {
             i.dead_nodes.policy = Policy::Fence;
         }),
         ("no healthy etcd member", "no API server", |f, _| {
@@ -159,10 +161,10 @@ fn each_rule_speaks() {
         change(&mut facts, &mut intent);
         let dead = next(&facts, &intent, NOW);
         assert!(dead.steps.is_empty(), "{rule}: {dead:?}");
-        let said: Vec<String> = dead.waits.iter().map(ToString::to_string).collect();
-        let says =
-            reason.is_empty() && said.is_empty() || said.iter().any(|it| it.contains(reason));
-        assert!(says, "{rule}: {said:?}");
+        let actual: Vec<String> = dead.waits.iter().map(ToString::to_string).collect();
+        let matches =
+            reason.is_empty() && actual.is_empty() || actual.iter().any(|it| it.contains(reason));
+        assert!(matches, "{rule}: {actual:?}");
     }
 }
 
@@ -192,7 +194,7 @@ fn out() -> OutOfService {
 
 /// A recent report from a control plane does not prove that it can still run a step.
 #[test]
-fn nobody_is_asked_who_is_silent() {
+fn a_silent_control_plane_does_not_run_the_step() {
     let (mut facts, intent) = cluster();
     dies(&mut facts, "n5");
     life(&mut facts, "n1").silent_since = Observed::Known(Some(NOW));
@@ -205,7 +207,7 @@ fn nobody_is_asked_who_is_silent() {
 }
 
 #[test]
-fn it_is_not_tainted_twice_and_again_if_the_taint_is_gone() {
+fn the_taint_is_repeated_only_while_it_is_incomplete() {
     let (mut facts, intent) = cluster();
     dies(&mut facts, "n5");
     facts
@@ -224,14 +226,14 @@ fn it_is_not_tainted_twice_and_again_if_the_taint_is_gone() {
         ..tainted
     });
     let steps = next(&facts, &intent, NOW).steps;
-    assert_eq!(steps, [taint("n5")], "and as long as pods are not freed");
+    assert_eq!(steps, [taint("n5")], "its pods are not freed yet");
     life(&mut facts, "n5").object = Observed::Known(tainted);
     assert!(next(&facts, &intent, NOW).steps.is_empty());
 }
 
 #[test]
-fn it_returns_to_service_when_all_shows_that_it_is_back() {
-    let back = |change: Break| {
+fn the_taint_is_removed_when_every_signal_has_returned() {
+    let back = |change: Edit| {
         let (mut facts, mut intent) = cluster();
         facts.out_of_service.insert(name("n5"), out());
         *life(&mut facts, "n5") = Life {
@@ -257,15 +259,15 @@ fn it_returns_to_service_when_all_shows_that_it_is_back() {
     }];
     assert_eq!(back(|_, _| {}).steps, untaint);
     let off = back(|_, i| i.dead_nodes.policy = Policy::Off);
-    assert_eq!(off.steps, untaint, "also when the policy is off by now");
-    let rows: [(&str, Break); 6] = [
+    assert_eq!(off.steps, untaint, "the policy was turned off meanwhile");
+    let rows: [(&str, Edit); 6] = [
         ("its pods are still being freed", |f, _| {
             f.running.push(running_via("n1", StepKind::TaintNode, "n5"));
         }),
         ("silent", |f, _| {
             life(f, "n5").silent_since = Observed::Known(Some(NOW));
         }),
-        ("its lease is that of before", |f, _| {
+        ("its lease was not renewed", |f, _| {
             life(f, "n5").lease = Observed::Known(Lease {
                 renewed_us: 7,
                 unchanged_since: NOW,
@@ -277,7 +279,7 @@ fn it_returns_to_service_when_all_shows_that_it_is_back() {
                 ..NodeObject::default()
             });
         }),
-        ("nobody tells", |f, _| {
+        ("its Node object is unknown", |f, _| {
             life(f, "n5").object = Observed::Unknown
         }),
         ("old pods", |f, _| {
@@ -296,7 +298,7 @@ fn it_returns_to_service_when_all_shows_that_it_is_back() {
 }
 
 #[test]
-fn a_node_that_stops_its_own_pods_is_tainted_after_it_must_have() {
+fn a_fenced_node_is_tainted_after_it_has_stopped_its_pods() {
     for policy in [Policy::Fence, Policy::Purge] {
         let (mut facts, mut intent) = cluster();
         intent.dead_nodes.policy = policy;
@@ -304,20 +306,16 @@ fn a_node_that_stops_its_own_pods_is_tainted_after_it_must_have() {
         facts.armed.insert(name("n5"));
         assert_eq!(next(&facts, &intent, NOW).steps, [taint("n5")]);
         let ahead = fence_ms(&intent).map(|it| AFTER - it);
-        assert_eq!(ahead, Some(FENCE_MARGIN_MS), "and that is before");
+        assert_eq!(ahead, Some(FENCE_MARGIN_MS), "the node fences itself first");
     }
     let (_, intent) = cluster();
-    assert_eq!(
-        fence_ms(&intent),
-        None,
-        "a taint alone asks nothing of nodes"
-    );
+    assert_eq!(fence_ms(&intent), None, "the taint policy needs no fencing");
 }
 
 #[test]
-fn who_is_removed_and_what_keeps_it() {
+fn each_rule_blocks_a_purge() {
     const LATER: u64 = 600_000;
-    let purged = |change: Break| {
+    let purged = |change: Edit| {
         let (mut facts, mut intent) = cluster();
         intent.dead_nodes.policy = Policy::Purge;
         intent.dead_nodes.purge_after_ms = LATER;
@@ -334,7 +332,7 @@ fn who_is_removed_and_what_keeps_it() {
         change(&mut facts, &mut intent);
         next(&facts, &intent, NOW).purge
     };
-    let agreed: Break = |f, i| {
+    let agreed: Edit = |f, i| {
         i.storage = true;
         f.storage = Some(Answer {
             node: name("n5"),
@@ -342,12 +340,12 @@ fn who_is_removed_and_what_keeps_it() {
             verdict: Verdict::Yes,
         });
     };
-    let free: [Break; 2] = [|_, _| {}, agreed];
+    let free: [Edit; 2] = [|_, _| {}, agreed];
     for change in free {
         assert_eq!(purged(change), Some(name("n5")));
     }
-    let rows: [(&str, Break); 12] = [
-        ("storage was not asked", |_, i| i.storage = true),
+    let rows: [(&str, Edit); 12] = [
+        ("the storage check has not run", |_, i| i.storage = true),
         ("another policy", |_, i| i.dead_nodes.policy = Policy::Fence),
         ("not for long enough", |_, i| {
             i.dead_nodes.purge_after_ms = LATER + 1;
@@ -361,10 +359,10 @@ fn who_is_removed_and_what_keeps_it() {
             };
             life(f, "n5").object = Observed::Known(tainted);
         }),
-        ("nobody tells of its Node", |f, _| {
+        ("its Node object is unknown", |f, _| {
             life(f, "n5").object = Observed::Unknown;
         }),
-        ("it is heard", |f, _| {
+        ("its agent reports", |f, _| {
             life(f, "n5").silent_since = Observed::Known(None);
         }),
         ("its lease was renewed", |f, _| {

@@ -8,7 +8,7 @@ use crate::testing::*;
 fn away() -> NodeFacts {
     NodeFacts {
         heard: Time(0),
-        ..unheard_node()
+        ..reconnecting_node()
     }
 }
 
@@ -39,11 +39,11 @@ fn first(node: NodeFacts, founder: Option<&str>, may_hold: &[&str]) -> Facts {
 }
 
 /// The membership lock while the first node bootstraps.
-fn forming() -> Change {
+fn bootstrap_lock() -> Change {
     lock(ChangeKind::Found, 1)
 }
 
-fn makes_authorities(facts: &Facts) -> bool {
+fn creates_cas(facts: &Facts) -> bool {
     let step = SideStep::CreateAuthority { node: name("n1") };
     controller_steps(facts, &intent(3), NOW).contains(&step)
 }
@@ -54,7 +54,7 @@ fn next(facts: &Facts) -> Membership {
 
 /// The first node was reinstalled, and the coordinator was restored from a backup that predates the other joins.
 #[test]
-fn silence_does_not_let_anybody_form_anew_what_others_may_hold() {
+fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
     let silent = |of: &str| WaitingOn::MayHoldData(name(of));
     let lost = WaitingOn::BootstrapDataLost(name("n1"));
     let unprepared = WaitingOn::NotPrepared(name("n1"));
@@ -85,28 +85,28 @@ fn silence_does_not_let_anybody_form_anew_what_others_may_hold() {
     ] {
         let facts = first(empty(), founder, &may_hold);
         let case = format!("{founder:?} {may_hold:?}");
-        assert_eq!(makes_authorities(&facts), forms, "{case}");
+        assert_eq!(creates_cas(&facts), forms, "{case}");
         assert_eq!(next(&facts), Membership::Wait(waits), "{case}");
     }
 }
 
 #[test]
-fn who_has_made_the_authorities_goes_on_whoever_is_silent() {
+fn the_node_with_the_cas_bootstraps_although_others_are_silent() {
     let mut node = prepared_node();
     let marks = markers_mut(&mut node);
     (marks.prepared, marks.authority) = (false, true);
     let unnamed = first(node.clone(), None, &["n2", "n3"]);
-    assert!(makes_authorities(&unnamed), "it is put on record");
-    let founds = next(&first(node, Some("n1"), &["n2", "n3"]));
+    assert!(creates_cas(&unnamed), "it is recorded");
+    let decision = next(&first(node, Some("n1"), &["n2", "n3"]));
     let expected = MembershipStep::Found { node: name("n1") };
     assert!(
-        matches!(&founds, Membership::Begin(_, step) if *step == expected),
-        "{founds:?}"
+        matches!(&decision, Membership::Begin(_, step) if *step == expected),
+        "{decision:?}"
     );
 }
 
 #[test]
-fn a_member_tells_that_it_holds_nothing() {
+fn only_a_report_shows_that_a_node_holds_no_data() {
     let runs = |running| NodeFacts {
         etcd_running: running,
         ..prepared_node()
@@ -114,10 +114,10 @@ fn a_member_tells_that_it_holds_nothing() {
     for (what, node, nothing) in [
         ("an empty machine", fresh_node(), true),
         ("certificates only", prepared_node(), true),
-        ("the founder", member_node(true), false),
-        ("who has joined", member_node(false), false),
-        ("who is joining", runs(Observed::Known(true)), false),
-        ("not told yet", runs(Observed::Unknown), false),
+        ("the bootstrap node", member_node(true), false),
+        ("a joined node", member_node(false), false),
+        ("a joining node", runs(Observed::Known(true)), false),
+        ("not reported yet", runs(Observed::Unknown), false),
         ("silent", away(), false),
     ] {
         assert_eq!(holds_nothing(&node), nothing, "{what}");
@@ -129,9 +129,9 @@ fn a_member_tells_that_it_holds_nothing() {
 
 /// The backup was taken during the bootstrap.
 #[test]
-fn a_founder_that_is_gone_holds_the_slot_until_others_are_seen_to_have_joined() {
+fn a_lost_bootstrap_node_holds_the_lock_until_others_are_seen_to_have_joined() {
     let mut facts = first(away(), Some("n1"), &[]);
-    facts.change = Some(forming());
+    facts.change = Some(bootstrap_lock());
     let waits = Membership::Wait(vec![WaitingOn::MayHoldData(name("n1"))]);
     assert_eq!(next(&facts), waits);
     facts.formed = true;
@@ -140,9 +140,9 @@ fn a_founder_that_is_gone_holds_the_slot_until_others_are_seen_to_have_joined() 
 
 /// A power failure interrupted the bootstrap and outlasted its order. etcd started again by itself.
 #[test]
-fn what_was_cut_short_is_done_again_though_etcd_serves() {
+fn an_interrupted_bootstrap_is_repeated_although_etcd_serves() {
     let mut facts = healthy(1);
-    facts.change = Some(forming());
+    facts.change = Some(bootstrap_lock());
     let next = |facts: &Facts| membership::next(facts, &intent(1), NOW);
     assert_eq!(next(&facts), Membership::Complete(name("n1")));
     let node = node_mut(&mut facts, "n1");
@@ -155,7 +155,7 @@ fn what_was_cut_short_is_done_again_though_etcd_serves() {
 }
 
 #[test]
-fn a_second_control_plane_learns_at_once_and_votes_when_the_first_is_finished() {
+fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
     let intent = Intent {
         distribution: Distribution::Kubeadm,
         ..intent(2)
@@ -193,7 +193,7 @@ fn a_second_control_plane_learns_at_once_and_votes_when_the_first_is_finished() 
 }
 
 #[test]
-fn all_wait_for_a_founder_that_is_not_finished() {
+fn everything_waits_for_an_unfinished_bootstrap() {
     let intent = Intent {
         distribution: Distribution::Kubeadm,
         manifests: Some(Digest("add-ons".into())),

@@ -11,16 +11,16 @@ use crate::operations::orphan_removal::is_gone;
 use crate::round;
 use crate::testing::*;
 
-const STRAY: usize = 7;
+const ORPHAN: usize = 7;
 
 /// A member that belongs to no node of the cluster file.
-fn stray(learner: bool, started: bool, age_ms: u64) -> Member {
+fn orphan(learner: bool, started: bool, age_ms: u64) -> Member {
     Member {
         learner,
         name: started.then(|| "stranger".to_owned()),
         seen_since: Time(NOW.0 - age_ms),
         health: Observed::Unknown,
-        ..voter(STRAY)
+        ..voter(ORPHAN)
     }
 }
 
@@ -30,10 +30,10 @@ fn with(voters: usize, member: Member) -> Facts {
     facts
 }
 
-fn given_up(intent: &mut Intent) {
+fn request_removal(intent: &mut Intent) {
     intent.operation = Some(ActiveOperation::OrphanRemoval(Stray {
-        member: STRAY as u64,
-        peer_url: peer_url(STRAY),
+        member: ORPHAN as u64,
+        peer_url: peer_url(ORPHAN),
     }));
 }
 
@@ -54,25 +54,25 @@ fn begun(facts: &Facts, intent: &Intent) -> Option<(ChangeKind, u64, bool, bool)
 }
 
 #[test]
-fn members_of_no_node() {
+fn only_an_old_unstarted_orphan_is_removed_automatically() {
     const OLD: u64 = AFTER_MS;
     const YOUNG: u64 = AFTER_MS - 1;
-    let id = STRAY as u64;
+    let id = ORPHAN as u64;
     let gone = |voter| Some((ChangeKind::DropStray, id, true, voter));
     // listed voters, how many of them respond, the orphan (learner, started, age), the expected removal
     for (voters, answer, (learner, started, age), expected) in [
         (3, 3, (true, false, OLD), gone(false)),
-        (3, 3, (true, false, YOUNG), None), // somebody may be about to start it
+        (3, 3, (true, false, YOUNG), None), // it may be about to start
         (3, 3, (true, true, OLD), None),    // it holds data
         (3, 3, (false, false, OLD), gone(true)),
         (3, 3, (false, false, YOUNG), None),
-        (3, 3, (false, true, OLD), None),        // never by itself
+        (3, 3, (false, true, OLD), None), // never automatically
         (3, 2, (false, false, OLD), gone(true)), // it only reduces the fault tolerance
-        (3, 1, (false, false, OLD), None),       // nobody could decide it
+        (3, 1, (false, false, OLD), None), // there is no quorum to decide it
         (3, 2, (true, false, OLD), gone(false)), // a learner does not count for the quorum
         (1, 1, (true, false, OLD), gone(false)),
     ] {
-        let mut facts = with(voters, stray(learner, started, age));
+        let mut facts = with(voters, orphan(learner, started, age));
         for member in members_mut(&mut facts).iter_mut().take(voters).skip(answer) {
             member.health = Observed::Unknown;
         }
@@ -82,8 +82,8 @@ fn members_of_no_node() {
 }
 
 #[test]
-fn on_the_operators_word_any_member_goes_that_is_not_needed() {
-    let id = STRAY as u64;
+fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
+    let id = ORPHAN as u64;
     let gone = |voter| Some((ChangeKind::DropStray, id, false, voter));
     for (voters, answer, learner, expected) in [
         (3, 3, false, gone(true)),
@@ -91,29 +91,27 @@ fn on_the_operators_word_any_member_goes_that_is_not_needed() {
         (3, 2, false, gone(true)),
         (3, 1, false, None), // only 1 of the 3 remaining voters responds
     ] {
-        let mut facts = with(voters, stray(learner, true, 0));
+        let mut facts = with(voters, orphan(learner, true, 0));
         for member in members_mut(&mut facts).iter_mut().take(voters).skip(answer) {
             member.health = Observed::Unknown;
         }
-        let mut wish = intent(voters);
-        given_up(&mut wish);
-        assert_eq!(begun(&facts, &wish), expected, "{answer} of {voters}");
+        let mut desired = intent(voters);
+        request_removal(&mut desired);
+        assert_eq!(begun(&facts, &desired), expected, "{answer} of {voters}");
     }
     // A leader is removed too. The agent that removes it transfers the leadership first.
-    let mut facts = with(3, stray(false, true, 0));
+    let mut facts = with(3, orphan(false, true, 0));
     for member in members_mut(&mut facts).iter_mut().take(3) {
-        if let Observed::Known(health) = &mut member.health {
-            health.leader = id;
-        }
+        known_mut(&mut member.health).leader = id;
     }
-    let mut wish = intent(3);
-    given_up(&mut wish);
-    assert_eq!(begun(&facts, &wish), gone(true));
+    let mut desired = intent(3);
+    request_removal(&mut desired);
+    assert_eq!(begun(&facts, &desired), gone(true));
 }
 
 /// The previous coordinator began the join after the backup from which this one was restored.
 #[test]
-fn a_join_that_is_not_on_record_is_taken_up_where_the_node_runs() {
+fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
     let mut facts = with(2, learner(3, true));
     facts.nodes.insert(name("n3"), member_node(false));
     let takes_up = |facts: &Facts| match round::next(facts, &intent(3), NOW).membership {
@@ -135,12 +133,12 @@ fn a_join_that_is_not_on_record_is_taken_up_where_the_node_runs() {
 
 /// The last voter is not removed, even at the operator's request.
 #[test]
-fn a_word_never_costs_the_quorum() {
-    let mut facts = with(1, stray(false, true, 0));
+fn a_requested_removal_never_costs_the_quorum() {
+    let mut facts = with(1, orphan(false, true, 0));
     members_mut(&mut facts).remove(0);
-    let mut wish = intent(1);
-    given_up(&mut wish);
-    let round = round::next(&facts, &wish, NOW);
+    let mut desired = intent(1);
+    request_removal(&mut desired);
+    let round = round::next(&facts, &desired, NOW);
     assert_eq!(
         round.membership,
         Membership::Wait(vec![WaitingOn::LastVoter])
@@ -149,18 +147,18 @@ fn a_word_never_costs_the_quorum() {
 }
 
 #[test]
-fn an_unstarted_voter_of_a_node_of_the_file_is_dropped_where_its_agent_sees_no_etcd() {
+fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
     let dropped = Some((ChangeKind::DropGhost, 3, true, true));
     type Row = (&'static str, fn(&mut Facts), bool);
     let rows: [Row; 5] = [
         ("no etcd runs there", |_| {}, true),
         (
-            "it came a moment ago",
+            "it was added a moment ago",
             |f| members_mut(f)[2].seen_since = Time(NOW.0 - AFTER_MS + 1),
             false,
         ),
         (
-            "its agent is away",
+            "its agent is disconnected",
             |f| node_mut(f, "n3").connected = false,
             false,
         ),
@@ -175,7 +173,7 @@ fn an_unstarted_voter_of_a_node_of_the_file_is_dropped_where_its_agent_sees_no_e
             false,
         ),
     ];
-    for (row, change, goes) in rows {
+    for (row, change, removed) in rows {
         let mut facts = healthy(3);
         facts.nodes.insert(name("n3"), prepared_node());
         members_mut(&mut facts)[2] = Member {
@@ -184,54 +182,54 @@ fn an_unstarted_voter_of_a_node_of_the_file_is_dropped_where_its_agent_sees_no_e
             ..voter(3)
         };
         change(&mut facts);
-        let expected = goes.then_some(dropped).flatten();
+        let expected = removed.then_some(dropped).flatten();
         assert_eq!(begun(&facts, &intent(3)), expected, "{row}");
     }
 }
 
 /// An old agent would not check whether the member has started meanwhile.
 #[test]
-fn an_agent_that_is_too_old_removes_nothing_by_itself() {
+fn an_old_agent_removes_no_orphan_automatically() {
     let old = |facts: &mut Facts| {
         for known in facts.nodes.values_mut() {
             known.lacks = [Skill::Unstarted].into();
         }
     };
-    let mut facts = with(3, stray(false, false, AFTER_MS));
+    let mut facts = with(3, orphan(false, false, AFTER_MS));
     old(&mut facts);
     assert_eq!(begun(&facts, &intent(3)), None);
     // At the operator's request a started member may be removed too.
-    let mut wish = intent(3);
-    given_up(&mut wish);
-    assert!(begun(&facts, &wish).is_some());
+    let mut desired = intent(3);
+    request_removal(&mut desired);
+    assert!(begun(&facts, &desired).is_some());
     let mut facts = healthy(3);
     old(&mut facts);
     let blank = Stranger::default();
     facts.strangers.insert(name("gone"), blank);
-    let mut wish = intent(3);
-    wish.distribution = Distribution::Kubeadm;
-    assert_eq!(steps(&facts, &wish, NOW), []);
+    let mut desired = intent(3);
+    desired.distribution = Distribution::Kubeadm;
+    assert_eq!(steps(&facts, &desired, NOW), []);
 }
 
 /// The lock is released when the member is gone, or should no longer be removed.
 #[test]
-fn a_removal_that_has_begun() {
-    let slot = Some(Change {
+fn an_orphan_removal_resumes_or_releases_the_lock() {
+    let lock = Some(Change {
         kind: ChangeKind::DropStray,
-        node: subject(STRAY as u64),
-        peer_url: peer_url(STRAY),
+        node: subject(ORPHAN as u64),
+        peer_url: peer_url(ORPHAN),
         since: NOW,
         started: false,
     });
-    let node = subject(STRAY as u64);
-    let next = |facts: &mut Facts, wish: &Intent| {
-        facts.change.clone_from(&slot);
-        round::next(facts, wish, NOW).membership
+    let node = subject(ORPHAN as u64);
+    let next = |facts: &mut Facts, desired: &Intent| {
+        facts.change.clone_from(&lock);
+        round::next(facts, desired, NOW).membership
     };
-    let mut given = intent(3);
-    given_up(&mut given);
-    let unstarted = || with(3, stray(false, false, AFTER_MS));
-    let started = || with(3, stray(false, true, AFTER_MS));
+    let mut requested = intent(3);
+    request_removal(&mut requested);
+    let unstarted = || with(3, orphan(false, false, AFTER_MS));
+    let started = || with(3, orphan(false, true, AFTER_MS));
     assert!(matches!(
         next(&mut unstarted(), &intent(3)),
         Membership::Continue(MembershipStep::Remove {
@@ -242,14 +240,14 @@ fn a_removal_that_has_begun() {
     let release = Membership::Release(node.clone());
     assert_eq!(next(&mut started(), &intent(3)), release);
     assert!(matches!(
-        next(&mut started(), &given),
+        next(&mut started(), &requested),
         Membership::Continue(MembershipStep::Remove {
             unstarted: false,
             ..
         })
     ));
     assert_eq!(
-        next(&mut healthy(3), &given),
+        next(&mut healthy(3), &requested),
         Membership::Complete(node.clone())
     );
     let mut failed = started();
@@ -261,14 +259,14 @@ fn a_removal_that_has_begun() {
         retry_at: NOW,
         permanent: false,
     });
-    assert_eq!(next(&mut failed, &given), release);
+    assert_eq!(next(&mut failed, &requested), release);
     failed.change = None;
-    let round = round::next(&failed, &given, NOW);
+    let round = round::next(&failed, &requested, NOW);
     assert!(matches!(round.outcome, Outcome::Stuck(_)), "{round:?}");
 }
 
 #[test]
-fn a_ghost_that_cannot_be_removed_gives_the_slot_back() {
+fn a_stale_learner_that_cannot_be_removed_releases_the_lock() {
     let mut facts = healthy(3);
     facts.nodes.insert(name("n3"), prepared_node());
     members_mut(&mut facts)[2] = learner(3, false);
@@ -292,7 +290,7 @@ fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
         since: Time(0),
         started: true,
     });
-    for (retry_ms, goes_on) in [(1, false), (0, true)] {
+    for (retry_ms, proceeds) in [(1, false), (0, true)] {
         facts.troubles = vec![Trouble {
             retry_at: NOW.plus(retry_ms),
             ..failure("n4", StepKind::RemoveMember, 9)
@@ -303,31 +301,31 @@ fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
             membership,
             Membership::Continue(MembershipStep::Remove { member: 4, .. })
         );
-        assert_eq!(removed, goes_on, "{membership:?}");
+        assert_eq!(removed, proceeds, "{membership:?}");
     }
 }
 
 #[test]
-fn the_word_is_done_with_when_the_list_is_without_it() {
-    let word = Stray {
-        member: STRAY as u64,
-        peer_url: peer_url(STRAY),
+fn a_requested_removal_completes_when_the_member_is_unlisted() {
+    let requested = Stray {
+        member: ORPHAN as u64,
+        peer_url: peer_url(ORPHAN),
     };
-    assert!(is_gone(&healthy(3), &word));
-    assert!(!is_gone(&with(3, stray(false, true, 0)), &word));
+    assert!(is_gone(&healthy(3), &requested));
+    assert!(!is_gone(&with(3, orphan(false, true, 0)), &requested));
     let mut unknown = healthy(3);
     unknown.etcd.list = MemberList::Unknown;
-    assert!(!is_gone(&unknown, &word));
+    assert!(!is_gone(&unknown, &requested));
 }
 
 #[test]
-fn node_objects_of_no_node() {
+fn only_an_old_unused_node_object_is_deleted() {
     let object = |ready, reported, age_ms| Stranger {
         ready,
         reported,
         seen_since: Time(NOW.0 - age_ms),
     };
-    for (stranger, node, goes) in [
+    for (stranger, node, removed) in [
         (object(false, false, AFTER_MS), "gone", true),
         (object(false, false, AFTER_MS - 1), "gone", false),
         (object(false, true, AFTER_MS), "gone", false), // its pods may still run
@@ -335,22 +333,22 @@ fn node_objects_of_no_node() {
         (object(true, false, AFTER_MS), "gone", false),
         (object(false, false, AFTER_MS), "n2", false), // it is in the cluster file
     ] {
-        let (mut facts, mut wish) = (healthy(3), intent(3));
-        wish.distribution = Distribution::Kubeadm;
+        let (mut facts, mut desired) = (healthy(3), intent(3));
+        desired.distribution = Distribution::Kubeadm;
         facts.strangers.insert(name(node), stranger.clone());
         let step = SideStep::DeleteNode {
             node: name(node),
             via: name("n1"),
             unwritten: true,
         };
-        let expected = if goes { vec![step] } else { vec![] };
-        let round = round::next(&facts, &wish, NOW);
+        let expected = if removed { vec![step] } else { vec![] };
+        let round = round::next(&facts, &desired, NOW);
         assert_eq!(round.side, expected, "{node}: {stranger:?}");
-        assert_eq!(round.outcome, Outcome::Settled, "nobody waits for it");
+        assert_eq!(round.outcome, Outcome::Settled, "no operation waits for it");
         node_mut(&mut facts, "n1").api_ready = Observed::Unknown;
         node_mut(&mut facts, "n2").api_ready = Observed::Unknown;
         node_mut(&mut facts, "n3").api_ready = Observed::Unknown;
-        assert_eq!(steps(&facts, &wish, NOW), [], "no API server answers");
+        assert_eq!(steps(&facts, &desired, NOW), [], "no API server answers");
     }
 }
 

@@ -56,12 +56,12 @@ mod tests {
                 heard: Time(NOW.0 - ms),
                 ..fresh_node()
             };
-            let said = (node.is_silent(8_000, NOW), node.is_awaited(NOW));
-            assert_eq!(said, (silent, awaited), "{connected} {met} {ms}");
+            let actual = (node.is_silent(8_000, NOW), node.is_awaited(NOW));
+            assert_eq!(actual, (silent, awaited), "{connected} {met} {ms}");
         }
         assert!(
             !NodeFacts::default().is_awaited(NOW),
-            "nobody who never enrolled"
+            "a node that never enrolled is not awaited"
         );
     }
 }

@@ -142,7 +142,7 @@ impl StepKind {
     pub const fn properties(self) -> Properties {
         match self {
             StepKind::Preflight => Properties {
-                description: "examining the machine",
+                description: "running preflight checks",
                 occupies_node: true,
                 ..row("preflight", Phase::Preflight, 90)
             },
@@ -159,13 +159,13 @@ impl StepKind {
                 ..row("load-balancer", Phase::Finish, 60)
             },
             StepKind::CreateAuthority => Properties {
-                description: "making the cluster's certificate authorities",
+                description: "creating the cluster's CAs",
                 occupies_node: true,
                 ..row("authority", Phase::Prepare, 60)
             },
             // The timeout allows for pulling 200 MB of control plane images at a few Mbit/s.
             StepKind::Prepare => Properties {
-                description: "preparing certificates and services ahead of the join",
+                description: "preparing certificates and services for the join",
                 occupies_node: true,
                 fails_fast: true,
                 uses_kubeadm_config: true,
@@ -173,7 +173,7 @@ impl StepKind {
             },
             // Runs at rest because a new voter has no API server without it, and a learner may be waiting for the bootstrap node.
             StepKind::Finish => Properties {
-                description: "waiting until the member serves",
+                description: "waiting until the control plane is ready",
                 at_rest: AtRest::OnKubeadm,
                 occupies_node: true,
                 fails_fast: true,
@@ -216,7 +216,7 @@ impl StepKind {
                 ..row("reset", Phase::Reset, 300)
             },
             StepKind::Found => Properties {
-                description: "forming the cluster of one",
+                description: "bootstrapping the cluster",
                 occupies_node: true,
                 changes_membership: true,
                 fails_fast: true,
@@ -255,7 +255,7 @@ impl StepKind {
             },
             // kube-apiserver reloads its certificate within a minute.
             StepKind::SetNames => Properties {
-                description: "setting the names of its serving certificate",
+                description: "updating the SANs of its serving certificate",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 moves_endpoint: true,
@@ -264,7 +264,7 @@ impl StepKind {
                 ..row("certificate", Phase::Endpoint, 150)
             },
             StepKind::Probe => Properties {
-                description: "proving that the endpoint leads to this cluster",
+                description: "verifying that the endpoint leads to this cluster",
                 max_attempts: MAX_PROBES,
                 lost_when: LostWhen::SilentPastTimeout,
                 moves_endpoint: true,
@@ -273,7 +273,7 @@ impl StepKind {
             },
             // The timeout allows kube-controller-manager to sign the bootstrap tokens again.
             StepKind::SetObjects => Properties {
-                description: "writing the endpoint into the cluster's objects",
+                description: "updating the endpoint in the cluster's API objects",
                 lost_when: LostWhen::SilentPastTimeout,
                 moves_endpoint: true,
                 during_rotation: true,
@@ -281,7 +281,7 @@ impl StepKind {
                 ..row("objects", Phase::Endpoint, 120)
             },
             StepKind::SetCarriers => Properties {
-                description: "writing the endpoint into its kubeconfigs",
+                description: "updating the endpoint in its kubeconfigs",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 moves_endpoint: true,
@@ -315,21 +315,21 @@ impl StepKind {
             },
             // kubectl's own timeout expires first, and the drain is then undone.
             StepKind::Drain => Properties {
-                description: "moving its pods to other nodes",
+                description: "draining the node",
                 lost_when: LostWhen::SilentPastTimeout,
                 during_rotation: true,
                 ..row("drain", Phase::Leave, DRAIN_SECONDS + 30)
             },
             // Holds clients a few times, for a second each.
             StepKind::HandOver => Properties {
-                description: "handing etcd's leadership over",
+                description: "transferring etcd's leadership",
                 lost_when: LostWhen::SilentForLong,
                 during_rotation: true,
                 ..row("hand-over", Phase::Leave, 20)
             },
             // The timeout covers a pod's grace period and the time that the kubelet takes to notice.
             StepKind::StopServing => Properties {
-                description: "sending its clients elsewhere",
+                description: "gracefully stopping its server",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 disrupts_control_plane: true,
@@ -338,7 +338,7 @@ impl StepKind {
             },
             // Takes two writes for each pod. Retried for as long as the node is dead, since no operation depends on it.
             StepKind::TaintNode => Properties {
-                description: "declaring the dead node out of service",
+                description: "tainting the dead node as out of service",
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentPastTimeout,
                 at_rest: AtRest::Always,
@@ -357,7 +357,7 @@ impl StepKind {
             },
             // The timeout allows for copying the largest database at 20 MiB/s, and for etcd to read it.
             StepKind::Recover => Properties {
-                description: "making a cluster of one from its data",
+                description: "forcing a single-member cluster from its data",
                 lost_when: LostWhen::NodeGivenUp,
                 occupies_node: true,
                 changes_membership: true,
@@ -365,7 +365,7 @@ impl StepKind {
             },
             // The timeout covers three grace periods and a systemd service. Never given up: a half-stopped cluster is useless.
             StepKind::StopNode => Properties {
-                description: "stopping what it runs of the cluster",
+                description: "stopping the cluster's services",
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentForLong,
                 at_rest: AtRest::Always,
@@ -375,7 +375,7 @@ impl StepKind {
             },
             // A kubelet starts within kubeadm's own timeout, if at all.
             StepKind::StartNode => Properties {
-                description: "starting what it runs of the cluster",
+                description: "starting the cluster's services",
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentForLong,
                 at_rest: AtRest::Always,
@@ -385,7 +385,7 @@ impl StepKind {
             },
             // The check's own timeout, five minutes at most, expires first. No answer counts as a refusal, and is retried.
             StepKind::CheckStorage => Properties {
-                description: "asking storage whether it can do without the node",
+                description: "running the storage check",
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentPastTimeout,
                 during_rotation: true,
@@ -393,7 +393,7 @@ impl StepKind {
             },
             // Lasts a few seconds longer than `TakeDown` at each end.
             StepKind::Measure => Properties {
-                description: "measuring what clients notice",
+                description: "measuring the effect on clients",
                 max_attempts: 1,
                 lost_when: LostWhen::SilentPastTimeout,
                 during_rotation: true,
@@ -401,7 +401,7 @@ impl StepKind {
             },
             // Two minutes of downtime at most, plus the time to recover. A missed drill is not repeated.
             StepKind::TakeDown => Properties {
-                description: "taking it down for a while",
+                description: "taking it down temporarily",
                 max_attempts: 1,
                 lost_when: LostWhen::SilentPastTimeout,
                 occupies_node: true,

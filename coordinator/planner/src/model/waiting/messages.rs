@@ -12,18 +12,18 @@ impl fmt::Display for WaitingOn {
             Offline(node) => write!(f, "{node}'s agent is not connected"),
             MayHoldData(node) => write!(
                 f,
-                "{node} may hold the cluster and cannot be reached, so nobody forms it anew; if it will not come back: quorate cluster forget NAME --reset, then apply a file without it"
+                "{node} is unreachable and may hold the cluster's data, so the cluster is not bootstrapped again; if it will not come back: quorate cluster forget NAME --reset, then apply a file without it"
             ),
             BootstrapDataLost(node) => write!(
                 f,
-                "{node} has lost the cluster; others may have joined it since the coordinator's backup, so nobody forms it anew: apply the newest file, or, if nobody holds it: quorate cluster forget NAME --reset, then apply again"
+                "{node} has lost the cluster's data, and other nodes may have joined since the coordinator's backup, so the cluster is not bootstrapped again; apply the newest cluster file, or, if no node holds the data: quorate cluster forget NAME --reset, then apply again"
             ),
-            MemberListUnknown => write!(f, "no etcd member gives a linearizable member list"),
+            MemberListUnknown => write!(f, "no etcd member returns a linearizable member list"),
             MemberListConflict(detail) => write!(f, "etcd members disagree: {detail}"),
             MemberNotStarted { peer_url } => write!(f, "etcd member {peer_url} has not started"),
             LearnerPresent { peer_url } => write!(f, "a learner is present: {peer_url}"),
             MemberHealthUnknown { name } => write!(f, "health of etcd member {name} is unknown"),
-            MemberNotServing { name } => write!(f, "etcd member {name} does not serve"),
+            MemberNotServing { name } => write!(f, "etcd member {name} is not serving"),
             NoLeader { name } => write!(f, "etcd member {name} sees no leader"),
             LeadersDisagree => write!(f, "etcd members see different leaders"),
             TermsDisagree => write!(f, "etcd members are in different terms"),
@@ -36,8 +36,8 @@ impl fmt::Display for WaitingOn {
             NotStableYet { remaining_ms } => {
                 write!(
                     f,
-                    "etcd has to be stable for another {:.1} s",
-                    *remaining_ms as f64 / 1000.0
+                    "etcd must stay stable for another {:.1} s",
+                    seconds(*remaining_ms)
                 )
             }
             AddingRisksQuorum {
@@ -46,14 +46,14 @@ impl fmt::Display for WaitingOn {
                 needed,
             } => write!(
                 f,
-                "with {voters} voters {needed} must be healthy even if the newcomer dies; {healthy} are"
+                "{voters} voters need {needed} healthy ones even if the new member fails, and there are {healthy}"
             ),
-            AlreadyVoter { peer_url } => write!(f, "{peer_url} is a voter already"),
+            AlreadyVoter { peer_url } => write!(f, "{peer_url} is already a voter"),
             NotPrepared(node) => write!(f, "{node} is not prepared yet"),
-            ApiNotReady(node) => write!(f, "the API server of {node} is not ready"),
+            ApiNotReady(node) => write!(f, "kube-apiserver on {node} is not ready"),
             CertificatesEnded(node) => write!(
                 f,
-                "the certificates of {node} have ended, and nobody can connect to it: quorate certificates renew"
+                "the certificates of {node} have expired, so clients cannot connect to it: quorate certificates renew"
             ),
             NoHealthyMember => write!(f, "no healthy etcd member has a connected agent"),
             VoterUnhealthy { node } => write!(f, "{node} became a voter but is not healthy"),
@@ -61,45 +61,54 @@ impl fmt::Display for WaitingOn {
                 node,
                 remaining_ms: 0,
                 last_error,
-            } => write!(f, "{node} is not tried again by itself after: {last_error}"),
+            } => write!(
+                f,
+                "{node} will not be retried automatically after: {last_error}"
+            ),
             RetryLater {
                 node,
                 remaining_ms,
                 last_error,
             } => write!(
                 f,
-                "{node} is tried again in {:.0} s after: {last_error}",
-                *remaining_ms as f64 / 1000.0
+                "{node} will be retried in {:.0} s after: {last_error}",
+                seconds(*remaining_ms)
             ),
-            BalancerNotReady => write!(f, "no load balancer forwards to a ready member"),
+            BalancerNotReady => write!(f, "no load balancer forwards to a ready control plane"),
 
-            RotationInProgress => write!(f, "the endpoint is being moved; joins go on after it"),
+            RotationInProgress => write!(f, "joins wait until the endpoint rotation has finished"),
             TooFewControlPlanes { present, needed } => write!(
                 f,
-                "{present} members can be reached; {needed} are needed before anything moves"
+                "{present} control planes are reachable, and the rotation needs {needed}"
             ),
             BalancerOutdated(node) => {
                 write!(
                     f,
-                    "the load balancer on {node} has not the wanted configuration yet"
+                    "the load balancer on {node} does not have the desired configuration yet"
                 )
             }
-            StateUnknown(node) => write!(f, "what {node} serves and holds is not known now"),
-            ObjectsUnknown => write!(f, "no API server tells what the cluster's objects hold"),
-            OneAtATime(node) => write!(f, "{node} is being changed; one member at a time"),
+            StateUnknown(node) => write!(f, "the state of {node} is unknown"),
+            ObjectsUnknown => write!(
+                f,
+                "no API server has reported the objects that refer to the endpoint"
+            ),
+            OneAtATime(node) => write!(
+                f,
+                "{node} is being updated, and control planes are updated one at a time"
+            ),
             Unreachable(node) => write!(
                 f,
-                "{node} cannot be reached; it is brought along when it returns, or left out by: quorate endpoint drop --without-absent"
+                "{node} cannot be reached and is updated when it returns; to go on without it: quorate endpoint drop --without-absent"
             ),
             Reconnecting(node) => write!(
                 f,
-                "{node} has not been heard of for a moment; it has to come back, or to be away for longer"
+                "{node} has not reported recently; waiting until it reconnects or counts as unreachable"
             ),
             OldEndpointInUse { address, by } if by.is_empty() => {
-                write!(f, "it is not known yet that nobody dials {address}")
+                write!(f, "it is not yet known whether clients still use {address}")
             }
             OldEndpointInUse { address, by } => {
-                write!(f, "{address} is still dialed: {}", by.join(", "))
+                write!(f, "{address} is still in use: {}", by.join(", "))
             }
             WouldLoseQuorum {
                 voters,
@@ -107,11 +116,11 @@ impl fmt::Display for WaitingOn {
                 needed,
             } => write!(
                 f,
-                "of the {voters} voters that would stay {needed} must be healthy; {healthy} are"
+                "the remaining {voters} voters would need {needed} healthy ones, and there are {healthy}"
             ),
             LastVoter => write!(
                 f,
-                "it is the last voter; without it the cluster's data is gone"
+                "the member is the last voter, and removing it would destroy the cluster's data"
             ),
             LeaderGone => write!(f, "the other members have not elected a new leader yet"),
             NodeLost(node) => write!(
@@ -120,38 +129,38 @@ impl fmt::Display for WaitingOn {
             ),
             ConnectionsDraining { node, remaining_ms } => write!(
                 f,
-                "connections through the load balancers to {node} have another {:.0} s to end",
-                *remaining_ms as f64 / 1000.0
+                "connections through the load balancers to {node} are draining for another {:.0} s",
+                seconds(*remaining_ms)
             ),
-            ReplacementPending(node) => write!(f, "{node} joins first"),
+            ReplacementPending(node) => write!(f, "the replacement {node} joins first"),
             SignalUnknown { node, signal } => write!(
                 f,
-                "{node} has fallen silent; whether it is dead is not known: {}",
+                "{node} is silent, and it is unknown whether it is dead: {}",
                 signal.unknown()
             ),
             SignalAlive { node, signal } => {
                 write!(
                     f,
                     "{node}'s agent is silent, but the node is not dead: {}",
-                    signal.against()
+                    signal.alive()
                 )
             }
             FencingNotArmed(node) => write!(
                 f,
-                "{node} has not said yet that it stops its pods when nobody can see it"
+                "{node} has not yet confirmed that it stops its pods when it is isolated"
             ),
             NotFenced(node) => write!(
                 f,
-                "{node} is silent, and never said that it stops its pods by itself (deadNodes.policy): its pods are not moved; once it is certain to be without power: quorate node remove {node} --dead"
+                "{node} is silent and never confirmed that it fences itself (deadNodes.policy), so its pods are not moved; once you are sure that it is powered off: quorate node remove {node} --dead"
             ),
             NotDeadYet { node, remaining_ms } => write!(
                 f,
-                "{node} counts as dead in {:.0} s if nothing is seen of it",
-                (*remaining_ms as f64 / 1000.0).ceil()
+                "{node} counts as dead in {:.0} s unless it shows a sign of life",
+                seconds(*remaining_ms).ceil()
             ),
             TooManySilent { silent, nodes } => write!(
                 f,
-                "{silent} of {nodes} nodes are silent: no minority, so nothing is done about dead nodes"
+                "{silent} of {nodes} nodes are silent, which is not a minority, so the dead node policy is paused"
             ),
             TooFewHealthy {
                 role,
@@ -159,22 +168,21 @@ impl fmt::Display for WaitingOn {
                 needed,
             } => write!(
                 f,
-                "nothing is done about dead nodes: {healthy} healthy {}, {needed} are needed",
+                "the dead node policy is paused: {healthy} healthy {}, {needed} are needed",
                 role.word()
             ),
             PodsTerminating { node, pods } => write!(
                 f,
-                "{node} is back; {pods} pods of before have to end there first"
+                "{node} has returned, and {pods} of its old pods are still terminating"
             ),
             StorageUnhealthy { node, detail } => {
-                write!(f, "storage cannot do without {node}: {detail}")
+                write!(f, "the storage check refuses to take {node} down: {detail}")
             }
-            StorageUnanswered { node, detail } => write!(
-                f,
-                "storage does not say whether it can do without {node}: {detail}"
-            ),
+            StorageUnanswered { node, detail } => {
+                write!(f, "the storage check for {node} gave no answer: {detail}")
+            }
             StorageCheckPending(node) => {
-                write!(f, "storage is asked whether it can do without {node}")
+                write!(f, "waiting for the storage check for {node}")
             }
             DownCostsQuorum {
                 node,
@@ -183,29 +191,32 @@ impl fmt::Display for WaitingOn {
                 needed,
             } => write!(
                 f,
-                "without {node} {healthy} of {voters} voters would be healthy; {needed} are needed"
+                "without {node}, {healthy} of {voters} voters would be healthy, and the quorum is {needed}"
             ),
             EndpointIs(node) => write!(
                 f,
-                "the cluster's endpoint is {node}'s own address: clients have no other way"
+                "the cluster's endpoint is {node}'s own address, so clients cannot fail over"
             ),
             LastBalancer(node) => {
-                write!(f, "no other load balancer than {node} forwards to a member")
+                write!(
+                    f,
+                    "{node} is the only load balancer that forwards to a control plane"
+                )
             }
             StoppedOnReturn(node) => write!(
                 f,
-                "{node} cannot be reached; if it runs, it is stopped when it can be"
+                "{node} cannot be reached and is stopped when it reconnects"
             ),
             NodeNotReady(node) => write!(f, "the Node {node} is not Ready"),
-            StepRunning(node) => write!(f, "{node} is at work"),
+            StepRunning(node) => write!(f, "a step is running on {node}"),
             AgentTooOld {
                 node,
                 version,
                 skill,
             } => {
                 let what = match skill {
-                    Skill::HandOver => "hand etcd's leadership over",
-                    Skill::Unstarted => "remove only what has never started",
+                    Skill::HandOver => "transfer etcd's leadership",
+                    Skill::Unstarted => "remove orphans safely",
                     Skill::UploadConfig => "update kubeadm's ConfigMaps",
                     Skill::Drill => "take part in a drill",
                     Skill::Images => "update images",
@@ -215,30 +226,36 @@ impl fmt::Display for WaitingOn {
                     "the agent on {node} ({version}) is older than this coordinator and cannot {what}: upgrade the package quorate-agent there"
                 )
             }
-            RemovalInProgress(node) => write!(f, "{node} is being removed; joins go on after it"),
+            RemovalInProgress(node) => {
+                write!(f, "joins wait until the removal of {node} has finished")
+            }
             Soaking { remaining_ms } => write!(
                 f,
-                "nobody may dial the old address for another {:.0} s",
-                *remaining_ms as f64 / 1000.0
+                "the old address must stay unused for another {:.0} s",
+                seconds(*remaining_ms)
             ),
         }
     }
+}
+
+fn seconds(ms: u64) -> f64 {
+    ms as f64 / 1000.0
 }
 
 impl Signal {
     fn unknown(self) -> &'static str {
         match self {
             Signal::Agent => "its agent is not enrolled",
-            Signal::Kubelet => "no control plane tells of its lease",
-            Signal::Etcd => "no etcd member tells of its connection to it",
+            Signal::Kubelet => "no control plane reports its lease",
+            Signal::Etcd => "no etcd member reports on its peer connection",
         }
     }
 
-    fn against(self) -> &'static str {
+    fn alive(self) -> &'static str {
         match self {
-            Signal::Agent => "its agent answers",
+            Signal::Agent => "its agent responds",
             Signal::Kubelet => "its kubelet renews its lease",
-            Signal::Etcd => "its etcd member answers the leader",
+            Signal::Etcd => "its etcd member responds to the leader",
         }
     }
 }
@@ -258,8 +275,8 @@ mod tests {
     use crate::model::NodeName;
 
     #[test]
-    fn what_is_given_up_is_not_said_to_be_tried_again() {
-        let said = |remaining_ms| {
+    fn a_permanent_failure_promises_no_retry() {
+        let message = |remaining_ms| {
             let wait = WaitingOn::RetryLater {
                 node: NodeName("n1".to_owned()),
                 remaining_ms,
@@ -267,7 +284,7 @@ mod tests {
             };
             wait.to_string()
         };
-        assert_eq!(said(2_000), "n1 is tried again in 2 s after: no");
-        assert_eq!(said(0), "n1 is not tried again by itself after: no");
+        assert_eq!(message(2_000), "n1 will be retried in 2 s after: no");
+        assert_eq!(message(0), "n1 will not be retried automatically after: no");
     }
 }

@@ -27,11 +27,7 @@ fn cluster() -> (Facts, Intent) {
         port: 2379,
     };
     for n in [7, 8] {
-        let balancer = NodeIntent {
-            member: false,
-            balancer: true,
-            ..node_intent(n)
-        };
+        let balancer = balancer(n);
         let mut known = prepared_node();
         known.balancer = Observed::Known(BalancerFacts {
             running: true,
@@ -48,7 +44,7 @@ type Edit = fn(&mut Facts, &mut Intent);
 
 /// Each row has a change to the cluster, the drill, and the expected blockers.
 #[test]
-fn what_speaks_against_a_drill() {
+fn each_rule_blocks_a_drill() {
     use Part::{ControlPlane, LoadBalancer, Node, Pod};
     let dead: Edit = |f, _| health_mut(f, 1).serving = false;
     let own: Edit = |_, i| i.endpoint.address.host = "10.0.0.7".into();
@@ -170,7 +166,7 @@ fn a_single_voter_is_never_taken_down() {
 }
 
 #[test]
-fn the_leader_goes_and_a_follower_measures() {
+fn the_leader_is_taken_down_and_a_follower_measures() {
     let (mut facts, intent) = cluster();
     for n in 0..3 {
         health_mut(&mut facts, n).leader = 2;
@@ -184,25 +180,14 @@ fn the_leader_goes_and_a_follower_measures() {
 }
 
 #[test]
-fn in_order_and_once() {
+fn steps_run_in_order_and_only_once() {
     let measure = SideStep::Measure {
         node: name("n1"),
         via: name("n3"),
     };
     let take = SideStep::TakeDown { node: name("n1") };
-    let run = |kind| Running {
-        on: name("n3"),
-        kind,
-        subject: name("n1"),
-    };
-    let failed = |kind| Trouble {
-        subject: name("n1"),
-        kind,
-        attempts: 1,
-        last_error: String::new(),
-        retry_at: NOW,
-        permanent: false,
-    };
+    let run = |kind| running_via("n3", kind, "n1");
+    let failed = |kind| failure("n1", kind, 1);
     let (m, t) = (StepKind::Measure, StepKind::TakeDown);
     type Row<'a> = (
         &'a [StepKind],
@@ -250,7 +235,7 @@ fn in_order_and_once() {
 
 /// A change since the request blocks the drill, and a drill that cannot start ends.
 #[test]
-fn looks_again_before_anything_goes_down() {
+fn preconditions_are_checked_again_before_the_takedown() {
     let (mut facts, mut intent) = cluster();
     health_mut(&mut facts, 1).serving = false;
     let mut drill = drill(Part::ControlPlane, "n1");
@@ -274,6 +259,6 @@ fn looks_again_before_anything_goes_down() {
         ..drill.clone()
     };
     let asked = node.next(context(&facts, &intent, NOW));
-    let kinds: Vec<StepKind> = asked.steps.iter().map(SideStep::kind).collect();
+    let kinds = kinds(&asked.steps);
     assert_eq!(kinds, [StepKind::CheckStorage]);
 }

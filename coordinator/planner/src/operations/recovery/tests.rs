@@ -31,9 +31,9 @@ fn stopped(facts: &mut Facts, recovery: &mut Recovery, of: &str) {
 }
 
 fn done(facts: &Facts, recovery: &Recovery) -> String {
-    let mut wish = intent(3);
-    wish.operation = Some(ActiveOperation::Recovery(recovery.clone()));
-    let round = round::next(facts, &wish, NOW);
+    let mut desired = intent(3);
+    desired.operation = Some(ActiveOperation::Recovery(recovery.clone()));
+    let round = round::next(facts, &desired, NOW);
     assert_eq!(round.outcome, Outcome::Working);
     let membership = match &round.membership {
         Membership::Continue(step) => format!("{:?}", step.kind()),
@@ -59,12 +59,12 @@ fn done(facts: &Facts, recovery: &Recovery) -> String {
 }
 
 #[test]
-fn one_row_a_rule() {
+fn each_rule_applies() {
     type Row = (&'static str, fn(&mut Facts, &mut Recovery), &'static str);
     let rows: Vec<Row> = vec![
         ("others are stopped first", |_, _| {}, "stop n2"),
         (
-            "down is not stopped: it might come up by itself",
+            "a member that is merely down might restart",
             |f, _| node_mut(f, "n2").etcd_running = Observed::Known(false),
             "stop n2",
         ),
@@ -76,17 +76,17 @@ fn one_row_a_rule() {
             "stop n2",
         ),
         (
-            "what another does is not known",
+            "the state of another member is unknown",
             |f, _| node_mut(f, "n2").etcd_running = Observed::Unknown,
             r#"StateUnknown(NodeName("n2"))"#,
         ),
         (
-            "another is away and nobody said that it is gone",
+            "an unreachable member was not declared lost",
             |f, _| node_mut(f, "n2").connected = false,
             r#"Offline(NodeName("n2"))"#,
         ),
         (
-            "one that was said to be gone comes back",
+            "a member that was declared lost returns",
             |f, r| {
                 stopped(f, r, "n2");
                 node_mut(f, "n3").connected = true;
@@ -100,7 +100,7 @@ fn one_row_a_rule() {
         ),
         ("all are down", |f, r| stopped(f, r, "n2"), "Recover"),
         (
-            "the source is away",
+            "the survivor is unreachable",
             |f, r| {
                 stopped(f, r, "n2");
                 node_mut(f, "n1").connected = false;
@@ -108,7 +108,7 @@ fn one_row_a_rule() {
             r#"Offline(NodeName("n1"))"#,
         ),
         (
-            "an order of the join that went down is under way",
+            "a step of an interrupted join is running",
             |f, _| {
                 f.running
                     .push(running_via("n1", StepKind::PromoteMember, "n2"));
@@ -116,7 +116,7 @@ fn one_row_a_rule() {
             "underway PromoteMember",
         ),
         (
-            "made, and not seen yet",
+            "forced but not observed yet",
             |f, r| {
                 stopped(f, r, "n2");
                 r.made = true;
@@ -124,7 +124,7 @@ fn one_row_a_rule() {
             "MemberListUnknown",
         ),
         (
-            "made, and somebody else is on the list",
+            "forced, with another member listed",
             |f, r| {
                 stopped(f, r, "n2");
                 r.made = true;
@@ -133,7 +133,7 @@ fn one_row_a_rule() {
             "MemberListUnknown",
         ),
         (
-            "made by another",
+            "another node is the only member",
             |f, r| {
                 r.made = true;
                 f.etcd.list = MemberList::Known(vec![voter(2)]);
@@ -141,7 +141,7 @@ fn one_row_a_rule() {
             "MemberListUnknown",
         ),
         (
-            "a list of one is no proof that it was made",
+            "a single member does not prove that it was forced",
             |f, r| {
                 stopped(f, r, "n2");
                 f.etcd.list = MemberList::Known(vec![voter(1)]);
@@ -149,7 +149,7 @@ fn one_row_a_rule() {
             "Recover",
         ),
         (
-            "made and seen",
+            "forced and observed",
             |f, r| {
                 r.made = true;
                 f.etcd.list = MemberList::Known(vec![voter(1)]);
@@ -160,9 +160,9 @@ fn one_row_a_rule() {
             "beside a learner that was added by hand",
             |f, r| {
                 r.made = true;
-                let mut stray = voter(9);
-                (stray.learner, stray.name) = (true, None);
-                f.etcd.list = MemberList::Known(vec![voter(1), stray]);
+                let mut orphan = voter(9);
+                (orphan.learner, orphan.name) = (true, None);
+                f.etcd.list = MemberList::Known(vec![voter(1), orphan]);
             },
             "complete",
         ),
@@ -175,14 +175,14 @@ fn one_row_a_rule() {
 }
 
 #[test]
-fn it_ends_when_a_step_is_not_tried_again() {
+fn a_permanent_failure_ends_the_recovery() {
     let (mut facts, mut recovery) = (lost(), recovery());
     stopped(&mut facts, &mut recovery, "n2");
     facts
         .troubles
         .push(failure("n1", StepKind::Recover, MAX_ATTEMPTS));
-    let mut wish = intent(3);
-    wish.operation = Some(ActiveOperation::Recovery(recovery));
-    let round = round::next(&facts, &wish, NOW);
+    let mut desired = intent(3);
+    desired.operation = Some(ActiveOperation::Recovery(recovery));
+    let round = round::next(&facts, &desired, NOW);
     assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
 }

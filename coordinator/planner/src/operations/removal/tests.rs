@@ -20,12 +20,10 @@ fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, Intent) {
     let mut facts = healthy(3);
     facts.formed = true;
     facts.out_since = Some(Time(0));
-    let mut wish = intent(3);
-    (wish.distribution, wish.balancing) = (distribution, Balancing::Managed);
-    wish.operation = Some(ActiveOperation::Removal(removal("n3")));
-    let mut lb = node_intent(8);
-    (lb.member, lb.balancer) = (false, true);
-    wish.nodes.push(lb);
+    let mut desired = intent(3);
+    (desired.distribution, desired.balancing) = (distribution, Balancing::Managed);
+    desired.operation = Some(ActiveOperation::Removal(removal("n3")));
+    desired.nodes.push(balancer(8));
     let members = pool.iter().map(|it| name(it)).collect();
     let mut node = prepared_node();
     node.balancer = Observed::Known(BalancerFacts {
@@ -35,7 +33,7 @@ fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, Intent) {
         ..BalancerFacts::default()
     });
     facts.nodes.insert(name("n8"), node);
-    (facts, wish)
+    (facts, desired)
 }
 
 fn removal_mut(intent: &mut Intent) -> &mut Leaving {
@@ -47,7 +45,7 @@ fn removal_mut(intent: &mut Intent) -> &mut Leaving {
 
 fn steps(facts: &Facts, intent: &Intent) -> Vec<StepKind> {
     let decision = decide(facts, intent, NOW);
-    decision.steps.iter().map(SideStep::kind).collect()
+    kinds(&decision.steps)
 }
 
 fn removes(facts: &Facts, intent: &Intent) -> bool {
@@ -61,8 +59,8 @@ fn removes(facts: &Facts, intent: &Intent) -> bool {
 
 #[test]
 fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
-    let (mut facts, mut wish) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
-    let round = round::next(&facts, &wish, NOW);
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
+    let round = round::next(&facts, &desired, NOW);
     let expected = SideStep::ConfigureBalancer {
         node: name("n8"),
         members: [name("n1"), name("n2")].into(),
@@ -75,10 +73,10 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
 
     let (gone, _) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
     facts = gone;
-    assert_eq!(steps(&facts, &wish), [StepKind::Drain]);
-    removal_mut(&mut wish).drained = true;
+    assert_eq!(steps(&facts, &desired), [StepKind::Drain]);
+    removal_mut(&mut desired).drained = true;
     facts.out_since = Some(Time(NOW.0 - CONNECTIONS_END_MS + 1));
-    let waits = decide(&facts, &wish, NOW).waits;
+    let waits = decide(&facts, &desired, NOW).waits;
     assert!(
         matches!(
             waits[..],
@@ -90,43 +88,43 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
         "{waits:?}"
     );
     facts.out_since = Some(Time(NOW.0 - CONNECTIONS_END_MS));
-    assert_eq!(steps(&facts, &wish), [StepKind::StopServing]);
+    assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     // It is still answering its last clients, which would see errors without its etcd member.
     let stopping = running("n3", StepKind::StopServing);
     facts.running = vec![stopping].into();
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
-    assert!(!removes(&facts, &wish));
+    assert!(!removes(&facts, &desired));
     facts.running.clear();
-    assert!(removes(&facts, &wish));
+    assert!(removes(&facts, &desired));
     node_mut(&mut facts, "n3").api_ready = Observed::Known(true);
-    assert!(!removes(&facts, &wish));
+    assert!(!removes(&facts, &desired));
 
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
-    assert!(removes(&facts, &wish));
+    assert!(removes(&facts, &desired));
     members_mut(&mut facts).pop();
-    assert_eq!(steps(&facts, &wish), [StepKind::Reset]);
-    removal_mut(&mut wish).reset = true;
+    assert_eq!(steps(&facts, &desired), [StepKind::Reset]);
+    removal_mut(&mut desired).reset = true;
     node_mut(&mut facts, "n3").marks = Observed::Known(Marks::default());
-    assert_eq!(steps(&facts, &wish), [StepKind::DeleteNode]);
-    removal_mut(&mut wish).deleted = true;
+    assert_eq!(steps(&facts, &desired), [StepKind::DeleteNode]);
+    removal_mut(&mut desired).deleted = true;
     // Another control plane has a marker for the removed node's labels.
     markers_mut(node_mut(&mut facts, "n2"))
         .configured
         .insert(name("n3"), Default::default());
-    let step = decide(&facts, &wish, NOW).steps;
+    let step = decide(&facts, &desired, NOW).steps;
     assert_eq!(step[0].nodes(), (&name("n2"), &name("n3")));
     let mut booting = facts.clone();
     node_mut(&mut booting, "n2").api_ready = Observed::Known(false);
-    assert!(decide(&booting, &wish, NOW).is_complete());
+    assert!(decide(&booting, &desired, NOW).is_complete());
     markers_mut(node_mut(&mut facts, "n2")).configured.clear();
-    assert!(decide(&facts, &wish, NOW).is_complete());
+    assert!(decide(&facts, &desired, NOW).is_complete());
 }
 
 /// The node died just after its promotion, and its join holds the lock until it serves.
 #[test]
-fn a_join_ends_when_its_node_is_given_up() {
-    let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
-    removal_mut(&mut wish).dead = true;
+fn a_join_completes_when_its_node_is_being_removed() {
+    let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
+    removal_mut(&mut desired).dead = true;
     node_mut(&mut facts, "n3").connected = false;
     members_mut(&mut facts)[2].health = Observed::Unknown;
     facts.change = Some(Change {
@@ -136,22 +134,25 @@ fn a_join_ends_when_its_node_is_given_up() {
         since: Time(0),
         started: true,
     });
-    let membership = |facts: &Facts, wish: &Intent| round::next(facts, wish, NOW).membership;
-    assert_eq!(membership(&facts, &wish), Membership::Complete(name("n3")));
-    let given_up = wish.operation.take();
-    assert!(matches!(membership(&facts, &wish), Membership::Wait(_)));
-    (facts.change, wish.operation) = (None, given_up);
-    assert!(removes(&facts, &wish));
+    let membership = |facts: &Facts, desired: &Intent| round::next(facts, desired, NOW).membership;
+    assert_eq!(
+        membership(&facts, &desired),
+        Membership::Complete(name("n3"))
+    );
+    let request_removal = desired.operation.take();
+    assert!(matches!(membership(&facts, &desired), Membership::Wait(_)));
+    (facts.change, desired.operation) = (None, request_removal);
+    assert!(removes(&facts, &desired));
 }
 
 /// The learner belongs to no join, for example because it was added by hand.
 #[test]
-fn a_node_leaves_with_its_learner() {
-    let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
-    removal_mut(&mut wish).dead = true;
+fn a_node_is_removed_with_its_learner() {
+    let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
+    removal_mut(&mut desired).dead = true;
     node_mut(&mut facts, "n3").connected = false;
     members_mut(&mut facts)[2] = learner(3, true);
-    let membership = round::next(&facts, &wish, NOW).membership;
+    let membership = round::next(&facts, &desired, NOW).membership;
     let removed = matches!(
         &membership,
         Membership::Begin(change, MembershipStep::Remove { member: 3, voter: None, .. })
@@ -162,13 +163,13 @@ fn a_node_leaves_with_its_learner() {
 
 /// In each row one precondition is unknown or false, and no step starts.
 #[test]
-fn whatever_is_not_known_is_waited_for() {
+fn an_unknown_precondition_blocks_the_removal() {
     type Row = (&'static str, fn(&mut Facts, &mut Intent));
     let rows: [Row; 9] = [
-        ("its agent is away", |f, _| {
+        ("its agent is disconnected", |f, _| {
             node_mut(f, "n3").connected = false
         }),
-        ("its marks are unknown", |f, _| {
+        ("its markers are unknown", |f, _| {
             node_mut(f, "n3").marks = Observed::Unknown
         }),
         ("whether it serves is unknown", |f, _| {
@@ -177,25 +178,25 @@ fn whatever_is_not_known_is_waited_for() {
         ("the list is unknown", |f, _| {
             f.etcd.list = MemberList::Unknown
         }),
-        ("the load balancer has not told", |f, _| {
+        ("the load balancer has not reported", |f, _| {
             node_mut(f, "n8").balancer = Observed::Unknown
         }),
-        ("the load balancer may yet return", |f, _| {
-            f.nodes.insert(name("n8"), unheard_node());
+        ("the load balancer may still reconnect", |f, _| {
+            f.nodes.insert(name("n8"), reconnecting_node());
         }),
         ("the load balancer still has it", |f, w| {
             *f = cluster(w.distribution, &["n3"]).0;
         }),
-        ("another member is unwell", |f, _| {
+        ("another member is unhealthy", |f, _| {
             members_mut(f)[1].health = Observed::Unknown
         }),
         ("not stable yet", |f, _| f.etcd.stable_since = None),
     ];
     for (what, change) in rows {
-        let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
-        assert_eq!(steps(&facts, &wish), [StepKind::StopServing]);
-        change(&mut facts, &mut wish);
-        let decision = decide(&facts, &wish, NOW);
+        let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
+        assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
+        change(&mut facts, &mut desired);
+        let decision = decide(&facts, &desired, NOW);
         assert!(!decision.waits.is_empty(), "{what}: {decision:?}");
         assert!(
             decision.steps.is_empty() && decision.membership.is_none() && !decision.is_complete(),
@@ -205,14 +206,14 @@ fn whatever_is_not_known_is_waited_for() {
 }
 
 #[test]
-fn a_dead_one_is_neither_drained_nor_stopped_nor_reset() {
+fn a_dead_node_is_not_drained_stopped_or_reset() {
     for distribution in [Distribution::Etcd, Distribution::Kubeadm] {
-        let (mut facts, mut wish) = cluster(distribution, &["n1", "n2"]);
-        removal_mut(&mut wish).dead = true;
+        let (mut facts, mut desired) = cluster(distribution, &["n1", "n2"]);
+        removal_mut(&mut desired).dead = true;
         node_mut(&mut facts, "n3").connected = false;
         members_mut(&mut facts)[2].health = Observed::Unknown;
         facts.etcd.stable_since = None;
-        match round::next(&facts, &wish, NOW).membership {
+        match round::next(&facts, &desired, NOW).membership {
             Membership::Begin(_, MembershipStep::Remove { voter, via, .. }) => {
                 let voter = voter.expect("a voter");
                 assert!(voter.dead && voter.expected_voters == [1, 2, 3]);
@@ -222,23 +223,19 @@ fn a_dead_one_is_neither_drained_nor_stopped_nor_reset() {
         }
         members_mut(&mut facts).pop();
         if distribution == Distribution::Kubeadm {
-            assert_eq!(steps(&facts, &wish), [StepKind::DeleteNode]);
-            removal_mut(&mut wish).deleted = true;
+            assert_eq!(steps(&facts, &desired), [StepKind::DeleteNode]);
+            removal_mut(&mut desired).deleted = true;
         }
-        assert!(decide(&facts, &wish, NOW).is_complete());
+        assert!(decide(&facts, &desired, NOW).is_complete());
     }
 }
 
 #[test]
-fn a_worker_and_a_load_balancer_touch_no_membership() {
-    let (mut facts, mut wish) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
-    let mut worker = node_intent(5);
-    (worker.member, worker.worker) = (false, true);
-    wish.nodes.push(worker);
+fn removing_a_worker_or_a_load_balancer_changes_no_membership() {
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
+    desired.nodes.push(worker(5));
     let mut node = prepared_node();
-    if let Observed::Known(marks) = &mut node.marks {
-        marks.worker = true;
-    }
+    known_mut(&mut node.marks).worker = true;
     facts.nodes.insert(name("n5"), node);
     for (node, expected) in [
         (
@@ -247,8 +244,8 @@ fn a_worker_and_a_load_balancer_touch_no_membership() {
         ),
         ("n8", vec![StepKind::Reset]),
     ] {
-        wish.operation = Some(ActiveOperation::Removal(removal(node)));
-        let stages = predict::unroll(&facts, &wish, NOW);
+        desired.operation = Some(ActiveOperation::Removal(removal(node)));
+        let stages = predict::unroll(&facts, &desired, NOW);
         assert!(stages.iter().all(|it| it.membership.is_none()));
         let kinds: Vec<StepKind> = stages
             .iter()
@@ -260,48 +257,63 @@ fn a_worker_and_a_load_balancer_touch_no_membership() {
 }
 
 #[test]
-fn the_slot_is_given_back_when_the_word_is_gone_or_etcd_refuses_for_good() {
-    let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
+fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
+    let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
     facts.change = Some(lock(ChangeKind::Leave, 3));
-    let membership = |facts: &Facts, wish: &Intent| round::next(facts, wish, NOW).membership;
+    let membership = |facts: &Facts, desired: &Intent| round::next(facts, desired, NOW).membership;
     // The member is running again.
-    assert_eq!(membership(&facts, &wish), Membership::Release(name("n3")));
+    assert_eq!(
+        membership(&facts, &desired),
+        Membership::Release(name("n3"))
+    );
     node_mut(&mut facts, "n3").etcd_running = Observed::Known(false);
     assert!(matches!(
-        membership(&facts, &wish),
+        membership(&facts, &desired),
         Membership::Continue(MembershipStep::Remove { member: 3, .. })
     ));
     // The rules are checked before each attempt.
-    let mut unwell = facts.clone();
-    members_mut(&mut unwell)[1].health = Observed::Unknown;
-    assert!(matches!(membership(&unwell, &wish), Membership::Wait(_)));
+    let mut unhealthy = facts.clone();
+    members_mut(&mut unhealthy)[1].health = Observed::Unknown;
+    assert!(matches!(
+        membership(&unhealthy, &desired),
+        Membership::Wait(_)
+    ));
     let mut refused = facts.clone();
     refused
         .troubles
         .push(failure("n3", StepKind::RemoveMember, MAX_ATTEMPTS));
-    assert_eq!(membership(&refused, &wish), Membership::Release(name("n3")));
+    assert_eq!(
+        membership(&refused, &desired),
+        Membership::Release(name("n3"))
+    );
     refused.change = None;
     assert_eq!(
-        round::next(&refused, &wish, NOW).outcome,
+        round::next(&refused, &desired, NOW).outcome,
         Outcome::Stuck(vec![name("n3")])
     );
     members_mut(&mut facts).pop();
-    assert_eq!(membership(&facts, &wish), Membership::Complete(name("n3")));
+    assert_eq!(
+        membership(&facts, &desired),
+        Membership::Complete(name("n3"))
+    );
     let (mut facts, _) = cluster(Distribution::Etcd, &["n1", "n2"]);
     facts.change = Some(lock(ChangeKind::Leave, 3));
-    wish.operation = None;
-    assert_eq!(membership(&facts, &wish), Membership::Release(name("n3")));
+    desired.operation = None;
+    assert_eq!(
+        membership(&facts, &desired),
+        Membership::Release(name("n3"))
+    );
 }
 
 /// A reinstalled bootstrap node has no markers, and joins like any other node.
 #[test]
-fn nobody_forms_a_cluster_again_that_a_node_has_left() {
+fn a_cluster_is_not_bootstrapped_again_after_a_removal() {
     let mut facts = healthy(3);
     facts.formed = true;
     members_mut(&mut facts).remove(0);
     facts.nodes.insert(name("n1"), fresh_node());
-    let wish = intent(3);
-    let stages = predict::unroll(&facts, &wish, NOW);
+    let desired = intent(3);
+    let stages = predict::unroll(&facts, &desired, NOW);
     let kinds: Vec<StepKind> = stages
         .iter()
         .flat_map(|stage| stage.side.iter().map(SideStep::kind))
@@ -311,7 +323,7 @@ fn nobody_forms_a_cluster_again_that_a_node_has_left() {
     assert_eq!(stages.iter().filter_map(|it| it.voters).max(), Some(3));
     // The same holds while the member list is unknown.
     facts.etcd.list = MemberList::Unknown;
-    let round = round::next(&facts, &wish, NOW);
+    let round = round::next(&facts, &desired, NOW);
     assert!(matches!(round.membership, Membership::Wait(_)));
     let made = round
         .side

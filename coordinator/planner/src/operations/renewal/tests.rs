@@ -16,7 +16,7 @@ fn renewing(nodes: &[&str]) -> (Facts, Intent) {
 }
 
 #[test]
-fn renewals_go_one_by_one() {
+fn control_planes_are_renewed_one_at_a_time() {
     let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
     let current = |facts: &Facts| decide(facts, &intent, NOW);
     assert!(
@@ -39,7 +39,7 @@ fn renewals_go_one_by_one() {
         vec![SideStep::Renew { node: name("n2") }]
     );
     let mut restarted = facts.clone();
-    restarted.nodes.insert(name("n3"), unheard_node());
+    restarted.nodes.insert(name("n3"), reconnecting_node());
     let decision = current(&restarted);
     assert_eq!(
         (decision.steps, decision.waits),
@@ -57,7 +57,7 @@ fn renewals_go_one_by_one() {
 }
 
 #[test]
-fn new_files_alone_are_no_renewal() {
+fn a_failed_step_is_repeated_although_the_files_are_new() {
     let (mut facts, intent) = renewing(&["n1", "n2"]);
     for node in facts.nodes.values_mut() {
         node.oldest_issue_unix = Observed::Known(Some(100));
@@ -82,7 +82,7 @@ fn ended() -> (Facts, Intent) {
 }
 
 #[test]
-fn members_whose_certificates_have_ended_do_not_wait_for_each_other() {
+fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
     let (mut facts, intent) = ended();
     // Only the first renewed node lacks a quorum.
     for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
@@ -104,7 +104,7 @@ fn members_whose_certificates_have_ended_do_not_wait_for_each_other() {
 
 /// For example, its disk is full. The other two can serve without it.
 #[test]
-fn one_that_cannot_be_renewed_does_not_keep_the_others_from_serving() {
+fn an_expired_node_that_fails_does_not_block_the_others() {
     let (mut facts, intent) = ended();
     facts.troubles = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
     for node in ["n2", "n3"] {
@@ -121,7 +121,7 @@ fn one_that_cannot_be_renewed_does_not_keep_the_others_from_serving() {
 
 /// Only an observed expiry counts, and such a node goes before those that would wait for it.
 #[test]
-fn whoever_still_serves_waits_for_the_others() {
+fn a_node_without_an_observed_expiry_waits_for_the_others() {
     let step = |facts: &Facts, intent: &Intent| {
         let decision = decide(facts, intent, NOW);
         (decision.steps, decision.waits)

@@ -140,14 +140,14 @@ fn proxy_is_outdated(
     facts: &Facts,
     intent: &Intent,
     node: &NodeName,
-    held: &str,
+    current: &str,
     wanted: &str,
 ) -> bool {
     let rotation = intent.rotation();
     let moves = rotation.is_some_and(|it| it.other.is_some() && !it.rolling_back);
-    match held {
+    match current {
         "" => moves || facts.behind.contains(node),
-        held => held != wanted,
+        current => current != wanted,
     }
 }
 

@@ -75,7 +75,7 @@ fn cluster(workers: usize) -> (Facts, Intent) {
 }
 
 #[test]
-fn accept_prove_switch_drop_in_this_order() {
+fn a_rotation_accepts_probes_switches_and_drops_in_order() {
     let (facts, intent) = cluster(12);
     let stages = predict::unroll_rotation(&facts, &intent, NOW);
     let found: Vec<(StepKind, usize)> = stages
@@ -103,7 +103,7 @@ fn accept_prove_switch_drop_in_this_order() {
 }
 
 #[test]
-fn one_member_at_a_time_and_only_while_the_others_serve() {
+fn one_control_plane_is_updated_at_a_time_while_the_others_serve() {
     let (mut facts, intent) = cluster(0);
     assert_eq!(
         next(&facts, &intent, NOW).steps,
@@ -126,7 +126,7 @@ fn one_member_at_a_time_and_only_while_the_others_serve() {
 
 /// The rotation is rolled back in its first stage, while a control plane is still getting the new name.
 #[test]
-fn what_was_begun_before_a_rollback_is_undone() {
+fn a_rollback_undoes_a_step_that_was_running() {
     let (mut facts, mut intent) = cluster(0);
     let rotation = rotation_mut(&mut intent);
     *rotation = rotation.reversed().unwrap();
@@ -142,9 +142,12 @@ fn what_was_begun_before_a_rollback_is_undone() {
     assert_eq!(next(&facts, &intent, NOW).advance, None);
     facts.running.clear();
     let node = node_mut(&mut facts, "n1");
-    if let Observed::Known(known) = &mut node.endpoint {
-        known.serving.as_mut().unwrap().names.insert("lb".into());
-    }
+    known_mut(&mut node.endpoint)
+        .serving
+        .as_mut()
+        .unwrap()
+        .names
+        .insert("lb".into());
     assert_eq!(
         next(&facts, &intent, NOW).steps,
         vec![SideStep::SetNames { node: name("n1") }]
@@ -152,7 +155,7 @@ fn what_was_begun_before_a_rollback_is_undone() {
 }
 
 #[test]
-fn unknown_is_waited_for() {
+fn unknown_facts_block_the_rotation() {
     let (mut facts, mut intent) = cluster(1);
     node_mut(&mut facts, "n2").endpoint = Observed::Unknown;
     let decision = next(&facts, &intent, NOW);
@@ -168,9 +171,12 @@ fn unknown_is_waited_for() {
     intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
     for n in 1..=3 {
         let node = node_mut(&mut facts, &format!("n{n}"));
-        if let Observed::Known(known) = &mut node.endpoint {
-            known.serving.as_mut().unwrap().names.insert("lb".into());
-        }
+        known_mut(&mut node.endpoint)
+            .serving
+            .as_mut()
+            .unwrap()
+            .names
+            .insert("lb".into());
     }
     facts.objects = Observed::Unknown;
     let decision = next(&facts, &intent, NOW);
@@ -181,12 +187,10 @@ fn unknown_is_waited_for() {
 }
 
 #[test]
-fn a_member_that_is_silent_is_looked_at_again_and_one_that_is_down_is_prepared() {
+fn a_missing_handshake_is_awaited_unless_the_api_server_is_down() {
     let (mut facts, intent) = cluster(0);
     let node = node_mut(&mut facts, "n1");
-    if let Observed::Known(known) = &mut node.endpoint {
-        known.serving = None;
-    }
+    known_mut(&mut node.endpoint).serving = None;
     let decision = next(&facts, &intent, NOW);
     assert!(
         decision
@@ -226,7 +230,7 @@ fn soaking() -> (Facts, Intent) {
 }
 
 #[test]
-fn the_drop_waits_for_quiet_and_for_the_absent() {
+fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let (facts, intent) = soaking();
     let drop = Some(Advance::To(Stage::Drop));
     assert_eq!(next(&facts, &intent, NOW).advance, drop);
@@ -250,20 +254,18 @@ fn the_drop_waits_for_quiet_and_for_the_absent() {
         (decision.advance, decision.waits),
         (None, vec![WaitingOn::Unreachable(name("n4"))])
     );
-    let mut word = intent.clone();
-    let rotation = rotation_mut(&mut word);
+    let mut requested = intent.clone();
+    let rotation = rotation_mut(&mut requested);
     (rotation.without_absent, rotation.hurry) = (true, true);
-    assert_eq!(next(&away, &word, NOW).advance, drop);
-    assert_eq!(next(&dialed, &word, NOW).advance, drop);
+    assert_eq!(next(&away, &requested, NOW).advance, drop);
+    assert_eq!(next(&dialed, &requested, NOW).advance, drop);
 }
 
 #[test]
-fn a_stray_during_the_soak_is_brought_back_first() {
+fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
     let (mut facts, intent) = soaking();
     let node = node_mut(&mut facts, "n5");
-    if let Observed::Known(known) = &mut node.endpoint {
-        known.carriers[0].value = "10.0.0.10:6443".into();
-    }
+    known_mut(&mut node.endpoint).carriers[0].value = "10.0.0.10:6443".into();
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
@@ -276,9 +278,10 @@ fn a_stray_during_the_soak_is_brought_back_first() {
 fn kube_proxy_waits_for_the_last_kubelet() {
     let (mut facts, mut intent) = soaking();
     intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
-    if let Observed::Known(objects) = &mut facts.objects {
-        objects.proxies.values_mut().for_each(String::clear);
-    }
+    known_mut(&mut facts.objects)
+        .proxies
+        .values_mut()
+        .for_each(String::clear);
     facts.running = vec![running("n5", StepKind::SetCarriers)].into();
     assert_eq!(kinds(&next(&facts, &intent, NOW).steps), []);
     facts.running.clear();
@@ -287,7 +290,7 @@ fn kube_proxy_waits_for_the_last_kubelet() {
 }
 
 #[test]
-fn joins_wait_while_the_endpoint_moves() {
+fn joins_wait_for_a_rotation() {
     let (mut facts, mut intent) = cluster(0);
     intent.nodes.push(node_intent(9));
     facts.nodes.insert(name("n9"), prepared_node());
@@ -309,7 +312,7 @@ fn joins_wait_while_the_endpoint_moves() {
 }
 
 #[test]
-fn a_foreign_load_balancer_is_proven_before_the_end() {
+fn an_external_load_balancer_is_probed_with_bounded_retries() {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::External;
     assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);

@@ -11,22 +11,20 @@ const LATER: Time = Time(NOW.0 + AWAITED_MS);
 /// A running cluster with control planes n1 to n3, load balancer n4 and worker n5.
 fn cluster() -> (Facts, Intent) {
     let mut facts = healthy(3);
-    let mut wish = intent(5);
-    wish.distribution = Distribution::Kubeadm;
-    wish.balancing = Balancing::Managed;
-    for node in &mut wish.nodes[3..] {
+    let mut desired = intent(5);
+    desired.distribution = Distribution::Kubeadm;
+    desired.balancing = Balancing::Managed;
+    for node in &mut desired.nodes[3..] {
         node.member = false;
     }
-    wish.nodes[3].balancer = true;
-    wish.nodes[4].worker = true;
+    desired.nodes[3].balancer = true;
+    desired.nodes[4].worker = true;
     for n in 1..=5 {
         let node = facts.nodes.entry(name(&format!("n{n}")));
         let node = node.or_insert_with(fresh_node);
         node.node_ready = Observed::Known(true);
         node.balancer = Observed::Known(BalancerFacts::default());
-        if let Observed::Known(marks) = &mut node.marks {
-            marks.claimed = true;
-        }
+        known_mut(&mut node.marks).claimed = true;
     }
     node_mut(&mut facts, "n4").balancer = Observed::Known(BalancerFacts {
         running: true,
@@ -35,15 +33,13 @@ fn cluster() -> (Facts, Intent) {
         ..BalancerFacts::default()
     });
     markers_mut(node_mut(&mut facts, "n5")).worker = true;
-    (facts, wish)
+    (facts, desired)
 }
 
 /// Sets what the node's agent reports after a stop or a start.
 fn set(facts: &mut Facts, of: &str, stopped: bool) {
     let known = node_mut(facts, of);
-    if let Observed::Known(marks) = &mut known.marks {
-        marks.stopped = stopped;
-    }
+    known_mut(&mut known.marks).stopped = stopped;
     let member = ["n1", "n2", "n3"].contains(&of);
     known.etcd_running = Observed::Known(member && !stopped);
     known.api_ready = Observed::Known(member && !stopped);
@@ -66,21 +62,21 @@ fn set_all(facts: &mut Facts, nodes: &[&str], stopped: bool) {
 }
 
 fn all_stopped() -> (Facts, Intent) {
-    let (mut facts, wish) = cluster();
+    let (mut facts, desired) = cluster();
     for n in ["n1", "n2", "n3", "n4", "n5"] {
         set(&mut facts, n, true);
     }
-    (facts, wish)
+    (facts, desired)
 }
 
 fn asked(wanted: Wanted) -> Shutdown {
     Shutdown { wanted, since: NOW }
 }
 
-fn done(facts: &Facts, wish: &Intent, wanted: Wanted, now: Time) -> String {
-    let mut wish = wish.clone();
-    wish.operation = Some(ActiveOperation::Shutdown(asked(wanted)));
-    let round = round::next(facts, &wish, now);
+fn done(facts: &Facts, desired: &Intent, wanted: Wanted, now: Time) -> String {
+    let mut desired = desired.clone();
+    desired.operation = Some(ActiveOperation::Shutdown(asked(wanted)));
+    let round = round::next(facts, &desired, now);
     assert_eq!(round.membership, Membership::Settled);
     assert_eq!(round.side, round.operation.steps);
     assert_eq!(round.dead, Dead::default());
@@ -104,7 +100,7 @@ type Row = (&'static str, fn(&mut Facts), &'static str);
 type TimedRow = (&'static str, fn(&mut Facts), Time, &'static str);
 
 #[test]
-fn stopping_one_row_a_rule() {
+fn each_rule_of_a_stop_applies() {
     let rows: Vec<Row> = vec![
         ("workers first", |_| {}, "stop n5"),
         ("then load balancers", |f| set(f, "n5", true), "stop n4"),
@@ -132,17 +128,17 @@ fn stopping_one_row_a_rule() {
             "complete",
         ),
         (
-            "what one shows is not known",
+            "the state of a node is unknown",
             |f| node_mut(f, "n5").marks = Observed::Unknown,
             r#"StateUnknown(NodeName("n5"))"#,
         ),
         (
-            "one that is away is not waited for",
+            "an unreachable node is not waited for",
             |f| node_mut(f, "n5").connected = false,
             "stop n4",
         ),
         (
-            "nor is what it was at when it went away",
+            "another step on an unreachable node is not waited for",
             |f| {
                 node_mut(f, "n5").connected = false;
                 f.running.push(running("n5", StepKind::Install));
@@ -150,8 +146,8 @@ fn stopping_one_row_a_rule() {
             "stop n4",
         ),
         (
-            "one that may yet return is",
-            |f| *node_mut(f, "n5") = unheard_node(),
+            "a node that may reconnect is waited for",
+            |f| *node_mut(f, "n5") = reconnecting_node(),
             r#"Reconnecting(NodeName("n5"))"#,
         ),
         (
@@ -163,7 +159,7 @@ fn stopping_one_row_a_rule() {
             "stop n2",
         ),
         (
-            "one is away, all others are down",
+            "one is unreachable and all others are down",
             |f| {
                 set_all(f, &["n1", "n2", "n4", "n5"], true);
                 node_mut(f, "n3").connected = false;
@@ -172,10 +168,10 @@ fn stopping_one_row_a_rule() {
         ),
     ];
     for (what, change, expected) in rows {
-        let (mut facts, wish) = cluster();
+        let (mut facts, desired) = cluster();
         change(&mut facts);
         assert_eq!(
-            done(&facts, &wish, Wanted::Stopped, NOW),
+            done(&facts, &desired, Wanted::Stopped, NOW),
             expected,
             "{what}"
         );
@@ -183,7 +179,7 @@ fn stopping_one_row_a_rule() {
 }
 
 #[test]
-fn ranks_follow_what_others_need() {
+fn a_node_with_several_roles_is_in_the_highest_tier() {
     let mut both = node_intent(1);
     for (roles, expected) in [
         ((true, false, false), Tier::ControlPlane),
@@ -198,17 +194,17 @@ fn ranks_follow_what_others_need() {
 }
 
 #[test]
-fn forgetting_one_row_a_rule() {
+fn each_rule_of_a_forget_applies() {
     let all = ["n1", "n2", "n3", "n4", "n5"];
     let rows: Vec<TimedRow> = vec![
         ("all at once", |_| {}, NOW, "reset n1 reset n2 reset n3"),
         (
-            "those that are to be",
+            "only dirty nodes are reset",
             |f| f.dirty = [name("n2")].into(),
             NOW,
             "reset n2",
         ),
-        ("nobody is", |f| f.dirty.clear(), NOW, "complete"),
+        ("no node is dirty", |f| f.dirty.clear(), NOW, "complete"),
         (
             "one holds nothing of the cluster",
             |f| node_mut(f, "n1").marks = Observed::Known(Marks::default()),
@@ -216,7 +212,7 @@ fn forgetting_one_row_a_rule() {
             "reset n2 reset n3",
         ),
         (
-            "unless something is at work there",
+            "unless a step is running on it",
             |f| {
                 f.dirty = [name("n1")].into();
                 node_mut(f, "n1").marks = Observed::Known(Marks::default());
@@ -235,7 +231,7 @@ fn forgetting_one_row_a_rule() {
             r#"Offline(NodeName("n1"))"#,
         ),
         (
-            "for so long",
+            "until the deadline",
             |f| {
                 f.dirty = [name("n1")].into();
                 node_mut(f, "n1").connected = false;
@@ -244,10 +240,10 @@ fn forgetting_one_row_a_rule() {
             "complete",
         ),
         (
-            "unless it may yet return",
+            "unless it may still reconnect",
             |f| {
                 f.dirty = [name("n1")].into();
-                *node_mut(f, "n1") = unheard_node();
+                *node_mut(f, "n1") = reconnecting_node();
                 node_mut(f, "n1").heard = LATER;
             },
             LATER,
@@ -255,13 +251,13 @@ fn forgetting_one_row_a_rule() {
         ),
     ];
     for (what, change, now, expected) in rows {
-        let (mut facts, wish) = cluster();
+        let (mut facts, desired) = cluster();
         facts.dirty = ["n1", "n2", "n3"].map(name).into();
         for n in all {
             markers_mut(node_mut(&mut facts, n)).claimed = true;
         }
         change(&mut facts);
-        let said = done(&facts, &wish, Wanted::Forgotten, now);
-        assert_eq!(said, expected, "{what}");
+        let actual = done(&facts, &desired, Wanted::Forgotten, now);
+        assert_eq!(actual, expected, "{what}");
     }
 }

@@ -31,14 +31,14 @@ prop_compose! {
     fn any_facts()(
         members in (any_member(1), any_member(2), any_member(3), 0usize..=3),
         stable in prop::option::of(0u64..NOW.0),
-        slot in prop::option::of((3usize..=4, any::<bool>())),
+        lock in prop::option::of((3usize..=4, any::<bool>())),
         connected in prop::collection::vec(prop::bool::weighted(0.8), 4),
         silent_ms in 0u64..20_000,
         membership_order in prop::bool::weighted(0.1),
         dirty in any::<bool>(),
     ) -> Facts {
-        let (a, b, c, many) = members;
-        let list: Vec<Member> = [a, b, c].into_iter().take(many).collect();
+        let (a, b, c, large_cluster) = members;
+        let list: Vec<Member> = [a, b, c].into_iter().take(large_cluster).collect();
         let mut facts = Facts { founder: Some(name("n1")), ..Facts::default() };
         facts.etcd.list = if list.is_empty() { MemberList::Unknown } else { MemberList::Known(list) };
         facts.etcd.stable_since = stable.map(Time);
@@ -48,7 +48,7 @@ prop_compose! {
             node.heard = if node.connected { NOW } else { Time(NOW.0 - silent_ms) };
             facts.nodes.insert(name(&format!("n{n}")), node);
         }
-        facts.change = slot.map(|(n, started)| Change {
+        facts.change = lock.map(|(n, started)| Change {
             kind: ChangeKind::Join,
             node: name(&format!("n{n}")),
             peer_url: peer_url(n),
@@ -72,7 +72,7 @@ proptest! {
     fn rounds_keep_the_invariants(
         facts in any_facts(),
         leaves in prop::option::of((1usize..=4, any::<bool>(), any::<bool>(), any::<bool>())),
-        leaving_slot in any::<bool>(),
+        removal_lock in any::<bool>(),
     ) {
         let (mut facts, mut intent) = (facts, intent(4));
         intent.operation = leaves.map(|(n, dead, drained, same)| {
@@ -81,17 +81,17 @@ proptest! {
             ActiveOperation::Removal(Leaving { dead, drained, successor, ..removal })
         });
         facts.formed = leaves.is_some();
-        if let Some(change) = facts.change.as_mut().filter(|_| leaving_slot) {
+        if let Some(change) = facts.change.as_mut().filter(|_| removal_lock) {
             change.kind = ChangeKind::Leave;
         }
         let round = round::next(&facts, &intent, NOW);
         let order = match &round.membership {
             Membership::Begin(_, step) => {
-                prop_assert!(facts.change.is_none(), "begins while the slot is held");
+                prop_assert!(facts.change.is_none(), "begins while the lock is held");
                 Some(step)
             }
             Membership::Continue(step) => {
-                prop_assert!(facts.change.is_some(), "goes on without the slot");
+                prop_assert!(facts.change.is_some(), "continues without the lock");
                 Some(step)
             }
             _ => None,
@@ -112,7 +112,7 @@ proptest! {
                 prop_assert!(node != via || facts.members().len() > 1);
             }
             Some(MembershipStep::Remove { node, via, member, voter: Some(voter), .. }) => {
-                prop_assert!(intent.is_leaving(node), "removes a voter without an operator's word");
+                prop_assert!(intent.is_leaving(node), "removes a voter without a request");
                 prop_assert_ne!(node, via);
                 let members = facts.members();
                 let voters = members.iter().filter(|m| !m.learner).count();
@@ -122,14 +122,14 @@ proptest! {
                 prop_assert_eq!(voter.expected_voters.len(), voters);
             }
             Some(MembershipStep::Recover { .. }) => prop_assert!(false, "gives up the quorum without a recovery"),
-            Some(MembershipStep::Found { .. }) => prop_assert!(facts.members().is_empty(), "forms a second cluster"),
+            Some(MembershipStep::Found { .. }) => prop_assert!(facts.members().is_empty(), "bootstraps a second cluster"),
             Some(MembershipStep::Start { .. } | MembershipStep::Promote { .. }) | None => {}
         }
         for step in &round.side {
             let on = step.nodes().0;
             let leaves = intent.is_leaving(on);
             let made_again = facts.formed && step.kind() == StepKind::CreateAuthority;
-            prop_assert!(!made_again, "makes the authorities again");
+            prop_assert!(!made_again, "creates the CAs again");
             if step.kind() == StepKind::Reset && leaves {
                 let url = intent.node(on).map(|n| n.peer_url.clone()).unwrap_or_default();
                 let known = matches!(facts.etcd.list, MemberList::Known(_));
@@ -137,7 +137,7 @@ proptest! {
             }
             prop_assert!(step.kind() != StepKind::StopServing || leaves);
             if let SideStep::HandOver { leader, heir, .. } = step {
-                prop_assert!(facts.members().iter().any(|it| it.id == *heir && crate::safety::able(it)), "an heir that cannot lead");
+                prop_assert!(facts.members().iter().any(|it| it.id == *heir && crate::safety::able(it)), "transfers to a member that cannot lead");
                 let of = facts.members().iter().find(|member| member.id == *leader);
                 let node = of.and_then(|member| intent.by_peer_url(&member.peer_url));
                 prop_assert!(node.is_some_and(|node| intent.is_leaving(&node.name)), "moves a leader that stays");

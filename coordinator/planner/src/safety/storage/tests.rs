@@ -6,7 +6,7 @@ fn asked() -> Running {
     running_via("n1", StepKind::CheckStorage, "n3")
 }
 
-fn told(verdict: Verdict, age: u64) -> Option<Answer> {
+fn answer(verdict: Verdict, age: u64) -> Option<Answer> {
     Some(Answer {
         node: name("n3"),
         at: Time(NOW.0 - age),
@@ -15,78 +15,83 @@ fn told(verdict: Verdict, age: u64) -> Option<Answer> {
 }
 
 #[test]
-fn one_row_a_rule() {
+fn each_rule_applies() {
     let no = || Verdict::No("degraded".into());
     let silent = || Verdict::Unanswered("timeout".into());
     type Row = (&'static str, fn(&mut Facts), Option<Answer>, &'static str);
     let rows: Vec<Row> = vec![
-        ("nobody was asked", |_| {}, None, "ask through n1"),
-        ("being asked", |f| f.running.push(asked()), None, "asked"),
-        ("a yes", |_| {}, told(Verdict::Yes, 0), "open"),
+        ("not checked yet", |_| {}, None, "ask through n1"),
         (
-            "a yes for another node",
+            "the check is running",
+            |f| f.running.push(asked()),
+            None,
+            "asked",
+        ),
+        ("an approval", |_| {}, answer(Verdict::Yes, 0), "open"),
+        (
+            "an approval for another node",
             |_| {},
-            told(Verdict::Yes, 0).map(|it| Answer {
+            answer(Verdict::Yes, 0).map(|it| Answer {
                 node: name("n2"),
                 ..it
             }),
             "ask through n1",
         ),
         (
-            "a yes that is old",
+            "an expired approval",
             |_| {},
-            told(Verdict::Yes, APPROVAL_VALID_MS),
+            answer(Verdict::Yes, APPROVAL_VALID_MS),
             "ask through n1",
         ),
         (
-            "a no",
+            "a refusal",
             |_| {},
-            told(no(), RECHECK_AFTER_MS - 1),
+            answer(no(), RECHECK_AFTER_MS - 1),
             "no: degraded",
         ),
         (
-            "a no, some time ago",
+            "an old refusal",
             |_| {},
-            told(no(), RECHECK_AFTER_MS),
+            answer(no(), RECHECK_AFTER_MS),
             "ask through n1 no: degraded",
         ),
         (
-            "a no, and asked again",
+            "a refusal while the check runs again",
             |f| f.running.push(asked()),
-            told(no(), RECHECK_AFTER_MS),
+            answer(no(), RECHECK_AFTER_MS),
             "no: degraded",
         ),
         (
-            "no answer is a no",
+            "no answer counts as a refusal",
             |_| {},
-            told(silent(), 0),
+            answer(silent(), 0),
             "silent: timeout",
         ),
         (
             "no answer, some time ago",
             |_| {},
-            told(silent(), RECHECK_AFTER_MS),
+            answer(silent(), RECHECK_AFTER_MS),
             "ask through n1 silent: timeout",
         ),
         (
-            "the first member is away",
+            "the first control plane is unreachable",
             |f| node_mut(f, "n1").connected = false,
             None,
             "ask through n2",
         ),
         (
-            "nobody can be asked",
+            "no control plane can run the check",
             |f| f.nodes.values_mut().for_each(|it| it.connected = false),
             None,
             "nobody",
         ),
     ];
     for (what, change, answer, expected) in rows {
-        let (mut facts, mut wish) = (healthy(3), intent(3));
-        wish.storage = true;
+        let (mut facts, mut desired) = (healthy(3), intent(3));
+        desired.storage = true;
         facts.storage = answer;
         change(&mut facts);
-        let said = match check(context(&facts, &wish, NOW), &name("n3")) {
+        let actual = match check(context(&facts, &desired, NOW), &name("n3")) {
             None => "open".to_owned(),
             Some(Decision { steps, waits, .. }) => {
                 let step = steps
@@ -109,10 +114,10 @@ fn one_row_a_rule() {
                 step.into_iter().chain(waits).collect::<Vec<_>>().join(" ")
             }
         };
-        assert_eq!(said, expected, "{what}");
-        wish.storage = false;
+        assert_eq!(actual, expected, "{what}");
+        desired.storage = false;
         assert_eq!(
-            check(context(&facts, &wish, NOW), &name("n3")),
+            check(context(&facts, &desired, NOW), &name("n3")),
             None,
             "{what}"
         );

@@ -10,18 +10,18 @@ fn the_unstarted_learner_of_a_silent_node_is_dropped() {
     let rows: [Row; 6] = [
         ("its machine is gone", |_| {}, true),
         (
-            "it came a moment ago",
+            "it was added a moment ago",
             |f| members_mut(f)[2].seen_since = Time(NOW.0 - AFTER_MS + 1),
             false,
         ),
         (
-            "its agent was heard a moment ago",
+            "its agent reported a moment ago",
             |f| node_mut(f, "n3").heard = Time(NOW.0 - UNREACHABLE_AFTER_MS + 1),
             false,
         ),
         (
-            "its agent may yet find the restored coordinator",
-            |f| *node_mut(f, "n3") = unheard_node(),
+            "its agent may still reconnect",
+            |f| *node_mut(f, "n3") = reconnecting_node(),
             false,
         ),
         (
@@ -31,7 +31,7 @@ fn the_unstarted_learner_of_a_silent_node_is_dropped() {
         ),
         ("it votes", |f| members_mut(f)[2].learner = false, false),
     ];
-    for (row, change, goes) in rows {
+    for (row, change, removed) in rows {
         let mut facts = with(2, learner(3, false));
         let gone = NodeFacts {
             connected: false,
@@ -41,7 +41,7 @@ fn the_unstarted_learner_of_a_silent_node_is_dropped() {
         };
         facts.nodes.insert(name("n3"), gone);
         change(&mut facts);
-        let expected = goes.then_some(dropped).flatten();
+        let expected = removed.then_some(dropped).flatten();
         assert_eq!(begun(&facts, &intent(3)), expected, "{row}");
     }
 }

@@ -4,12 +4,12 @@ use super::*;
 
 /// A step that failed three times would end the removal.
 #[test]
-fn a_broken_load_balancer_that_leaves_is_mended_in_vain_only_once() {
-    let (mut facts, mut wish) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
-    wish.nodes[2].balancer = true;
-    let mends = |facts: &Facts, wish: &Intent| {
+fn a_broken_load_balancer_that_is_being_removed_gets_one_repair() {
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
+    desired.nodes[2].balancer = true;
+    let repairs = |facts: &Facts, desired: &Intent| {
         let third = name("n3");
-        let side = round::next(facts, wish, NOW).side;
+        let side = round::next(facts, desired, NOW).side;
         side.iter()
             .any(|it| it.kind() == StepKind::ConfigureBalancer && it.subject() == &third)
     };
@@ -20,12 +20,12 @@ fn a_broken_load_balancer_that_leaves_is_mended_in_vain_only_once() {
         })
     };
     node_mut(&mut facts, "n3").balancer = haproxy(false);
-    assert!(mends(&facts, &wish), "it may just start");
+    assert!(repairs(&facts, &desired), "HAProxy may only need a start");
     facts.troubles = vec![failure("n3", StepKind::ConfigureBalancer, 1)].into();
-    assert!(!mends(&facts, &wish));
+    assert!(!repairs(&facts, &desired));
     node_mut(&mut facts, "n3").balancer = haproxy(true);
-    assert!(mends(&facts, &wish), "it serves somebody");
+    assert!(repairs(&facts, &desired), "it is serving clients");
     node_mut(&mut facts, "n3").balancer = haproxy(false);
-    wish.operation = None;
-    assert!(mends(&facts, &wish), "it stays");
+    desired.operation = None;
+    assert!(repairs(&facts, &desired), "it stays");
 }

@@ -4,18 +4,14 @@ use super::*;
 
 /// Every voter holds its clients during the transfer, and the member stops only afterwards.
 #[test]
-fn the_leader_hands_over_first_with_the_clients_of_all_voters_held() {
+fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
     for distribution in [Distribution::Etcd, Distribution::Kubeadm] {
-        let (mut facts, mut wish) = cluster(distribution, &["n1", "n2"]);
-        removal_mut(&mut wish).drained = true;
+        let (mut facts, mut desired) = cluster(distribution, &["n1", "n2"]);
+        removal_mut(&mut desired).drained = true;
         for member in members_mut(&mut facts) {
-            if let Observed::Known(health) = &mut member.health {
-                health.leader = 3;
-            }
+            known_mut(&mut member.health).leader = 3;
         }
-        if let Observed::Known(health) = &mut members_mut(&mut facts)[1].health {
-            health.applied += 1;
-        }
+        known_mut(&mut members_mut(&mut facts)[1].health).applied += 1;
         let expected: Vec<SideStep> = ["n1", "n2", "n3"]
             .map(|node| SideStep::HandOver {
                 node: name(node),
@@ -23,31 +19,29 @@ fn the_leader_hands_over_first_with_the_clients_of_all_voters_held() {
                 heir: 2,
             })
             .into();
-        assert_eq!(decide(&facts, &wish, NOW).steps, expected);
+        assert_eq!(decide(&facts, &desired, NOW).steps, expected);
         // While one of the steps is running, the others are not repeated.
         facts.running = vec![running("n1", StepKind::HandOver)].into();
-        assert_eq!(steps(&facts, &wish), []);
+        assert_eq!(steps(&facts, &desired), []);
         facts.running.clear();
         facts.troubles = vec![Trouble {
             retry_at: NOW.plus(1),
             ..failure("n3", StepKind::HandOver, 1)
         }]
         .into();
-        assert_eq!(steps(&facts, &wish), []);
+        assert_eq!(steps(&facts, &desired), []);
         facts.troubles.clear();
         // The old leader reports that the leadership has moved.
         for member in members_mut(&mut facts) {
-            if let Observed::Known(health) = &mut member.health {
-                health.leader = 1;
-            }
+            known_mut(&mut member.health).leader = 1;
         }
-        assert_eq!(steps(&facts, &wish), [StepKind::StopServing]);
+        assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     }
 }
 
 /// Either all voters hold their clients or none does, so one old agent blocks the removal.
 #[test]
-fn an_agent_that_is_too_old_to_hand_over_is_named() {
+fn an_agent_that_is_too_old_for_the_transfer_is_named() {
     for (old, leads, waits) in [
         (None, true, false),
         (Some("n1"), true, true),
@@ -55,18 +49,16 @@ fn an_agent_that_is_too_old_to_hand_over_is_named() {
         (Some("n1"), false, false), // there is no leadership to transfer
         (Some("n8"), true, false),  // no voter
     ] {
-        let (mut facts, wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
+        let (mut facts, desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
         for member in members_mut(&mut facts).iter_mut().filter(|_| leads) {
-            if let Observed::Known(health) = &mut member.health {
-                health.leader = 3;
-            }
+            known_mut(&mut member.health).leader = 3;
         }
         if let Some(old) = old {
             let known = node_mut(&mut facts, old);
             known.lacks = [Skill::HandOver].into();
             known.agent_version = "0.0.9".into();
         }
-        let decision = decide(&facts, &wish, NOW);
+        let decision = decide(&facts, &desired, NOW);
         let expected: Vec<WaitingOn> = old
             .filter(|_| waits)
             .map(|old| WaitingOn::AgentTooOld {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn whatever_of_the_cluster_is_on_a_machine_is_reset() {
+fn any_state_of_the_cluster_makes_a_machine_present() {
     use Presence::{Away, Clean, Here, Unknown};
     fn marked(known: &mut NodeFacts, set: fn(&mut Marks)) {
         let mut marks = Marks::default();
@@ -21,19 +21,19 @@ fn whatever_of_the_cluster_is_on_a_machine_is_reset() {
     let rows: [Row; 14] = [
         ("nothing", true, |_| {}, Clean),
         (
-            "the authorities",
+            "the CAs",
             false,
             |n| marked(n, |m| m.authority = true),
             Here,
         ),
         (
-            "it formed the cluster",
+            "it bootstrapped the cluster",
             false,
             |n| marked(n, |m| m.founded = true),
             Here,
         ),
         (
-            "a join prepared",
+            "a prepared join",
             false,
             |n| marked(n, |m| m.prepared = true),
             Here,
@@ -55,7 +55,7 @@ fn whatever_of_the_cluster_is_on_a_machine_is_reset() {
         ("one that is down", true, |n| balances(n, false), Clean),
         ("somebody's HAProxy", false, |n| balances(n, true), Clean),
         (
-            "etcd without a mark",
+            "etcd without a marker",
             false,
             |n| n.etcd_running = Observed::Known(true),
             Here,
@@ -66,9 +66,14 @@ fn whatever_of_the_cluster_is_on_a_machine_is_reset() {
             |n| n.etcd_running = Observed::Unknown,
             Unknown,
         ),
-        ("its agent is away", false, |n| n.connected = false, Away),
         (
-            "not told yet",
+            "its agent is disconnected",
+            false,
+            |n| n.connected = false,
+            Away,
+        ),
+        (
+            "not reported yet",
             false,
             |n| n.marks = Observed::Unknown,
             Unknown,

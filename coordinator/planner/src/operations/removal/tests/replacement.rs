@@ -4,18 +4,18 @@ use super::*;
 
 /// The old node may still be serving its clients.
 #[test]
-fn who_may_yet_return_stays_until_its_successor_serves() {
-    let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
-    wish.nodes.push(node_intent(4));
+fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
+    let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
+    desired.nodes.push(node_intent(4));
     facts.nodes.insert(name("n4"), fresh_node());
-    removal_mut(&mut wish).successor = Some(name("n4"));
-    facts.nodes.insert(name("n3"), unheard_node());
+    removal_mut(&mut desired).successor = Some(name("n4"));
+    facts.nodes.insert(name("n3"), reconnecting_node());
     members_mut(&mut facts)[2].health = Observed::Unknown;
     for (ms, leaves) in [
         (RECONNECT_WITHIN_MS - 1, false),
         (RECONNECT_WITHIN_MS, true),
     ] {
-        let excluded = decide(&facts, &wish, NOW.plus(ms)).out_of_balancers;
+        let excluded = decide(&facts, &desired, NOW.plus(ms)).out_of_balancers;
         assert_eq!(excluded.contains(&name("n3")), leaves, "after {ms} ms");
     }
 }
@@ -23,16 +23,16 @@ fn who_may_yet_return_stays_until_its_successor_serves() {
 #[test]
 fn a_replacement_is_planned_in_the_safer_order() {
     for (old_is_well, expected) in [(true, vec![4, 3]), (false, vec![2, 3])] {
-        let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
-        wish.nodes.push(node_intent(4));
+        let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
+        desired.nodes.push(node_intent(4));
         facts.nodes.insert(name("n4"), fresh_node());
-        removal_mut(&mut wish).successor = Some(name("n4"));
+        removal_mut(&mut desired).successor = Some(name("n4"));
         if !old_is_well {
-            removal_mut(&mut wish).dead = true;
+            removal_mut(&mut desired).dead = true;
             node_mut(&mut facts, "n3").connected = false;
             members_mut(&mut facts)[2].health = Observed::Unknown;
         }
-        let stages = predict::unroll(&facts, &wish, NOW);
+        let stages = predict::unroll(&facts, &desired, NOW);
         let voters: Vec<usize> = stages.iter().filter_map(|it| it.voters).collect();
         assert_eq!(voters, expected, "well: {old_is_well}");
     }

@@ -4,7 +4,7 @@ use super::*;
 use crate::membership::restart::AFTER_MS;
 
 #[test]
-fn only_once_the_quorum_has_been_missed_for_a_while() {
+fn the_member_restarts_only_after_a_lasting_loss_of_quorum() {
     type Edit = fn(&mut Facts, &mut Intent);
     let rows: [(&str, Edit, bool); 8] = [
         ("no quorum", |_, _| {}, true),
@@ -30,7 +30,7 @@ fn only_once_the_quorum_has_been_missed_for_a_while() {
         ),
         ("it was reset", |_, i| removal_mut(i).reset = true, false),
         (
-            "nobody else is heard",
+            "no other member is connected",
             |f, _| node_mut(f, "n1").connected = false,
             false,
         ),
@@ -41,15 +41,15 @@ fn only_once_the_quorum_has_been_missed_for_a_while() {
         ),
     ];
     for (what, change, started) in rows {
-        let (mut facts, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
+        let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
         facts.etcd.list = MemberList::Unknown;
         facts.etcd.unknown_since = Some(Time(NOW.0 - AFTER_MS));
         node_mut(&mut facts, "n2").connected = false;
         node_mut(&mut facts, "n3").etcd_running = Observed::Known(false);
-        removal_mut(&mut wish).stopped = true;
-        change(&mut facts, &mut wish);
+        removal_mut(&mut desired).stopped = true;
+        change(&mut facts, &mut desired);
         assert_eq!(
-            steps(&facts, &wish).contains(&StepKind::StartNode),
+            steps(&facts, &desired).contains(&StepKind::StartNode),
             started,
             "{what}"
         );

@@ -2,20 +2,18 @@
 
 use super::*;
 
-fn departs(facts: &Facts, wish: &Intent) -> (Vec<StepKind>, bool) {
-    let decision = decide(facts, wish, NOW);
-    let kinds = decision.steps.iter().map(SideStep::kind).collect();
+fn next_action(facts: &Facts, desired: &Intent) -> (Vec<StepKind>, bool) {
+    let decision = decide(facts, desired, NOW);
+    let kinds = kinds(&decision.steps);
     (kinds, decision.membership.is_some())
 }
 
 #[test]
-fn before_the_lead_is_handed_over_and_before_the_member_is_removed() {
-    let (mut leads, mut wish) = cluster(Distribution::Etcd, &["n1", "n2"]);
-    removal_mut(&mut wish).drained = true;
+fn the_check_precedes_the_leadership_transfer_and_the_member_removal() {
+    let (mut leads, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
+    removal_mut(&mut desired).drained = true;
     for member in members_mut(&mut leads) {
-        if let Observed::Known(health) = &mut member.health {
-            health.leader = 3;
-        }
+        known_mut(&mut member.health).leader = 3;
     }
     let (mut down, mut stopped) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
     (
@@ -23,38 +21,36 @@ fn before_the_lead_is_handed_over_and_before_the_member_is_removed() {
         removal_mut(&mut stopped).stopped,
     ) = (true, true);
     node_mut(&mut down, "n3").api_ready = Observed::Known(false);
-    let unasked = [
-        (&leads, &mut wish, (vec![StepKind::HandOver; 3], false)),
+    let cases = [
+        (&leads, &mut desired, (vec![StepKind::HandOver; 3], false)),
         (&down, &mut stopped, (vec![], true)),
     ];
-    for (facts, wish, goes_on) in unasked {
-        assert_eq!(departs(facts, wish), goes_on);
-        wish.storage = true;
+    for (facts, desired, proceeds) in cases {
+        assert_eq!(next_action(facts, desired), proceeds);
+        desired.storage = true;
         let asks = (vec![StepKind::CheckStorage], false);
-        assert_eq!(departs(facts, wish), asks);
-        removal_mut(wish).without_storage = true;
-        assert_eq!(departs(facts, wish), goes_on);
+        assert_eq!(next_action(facts, desired), asks);
+        removal_mut(desired).without_storage = true;
+        assert_eq!(next_action(facts, desired), proceeds);
     }
 }
 
 /// No earlier step of a dead worker's removal runs the check. The same applies to a purge.
 #[test]
-fn before_a_dead_worker_is_given_up() {
-    let (mut facts, mut wish) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
-    let mut worker = node_intent(5);
-    (worker.member, worker.worker) = (false, true);
-    wish.nodes.push(worker);
+fn the_check_precedes_the_deletion_of_a_dead_worker() {
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
+    desired.nodes.push(worker(5));
     let mut node = prepared_node();
     node.connected = false;
     facts.nodes.insert(name("n5"), node);
-    wish.operation = Some(ActiveOperation::Removal(removal("n5")));
-    removal_mut(&mut wish).dead = true;
-    let goes_on = (vec![StepKind::DeleteNode], false);
-    assert_eq!(departs(&facts, &wish), goes_on);
-    wish.storage = true;
+    desired.operation = Some(ActiveOperation::Removal(removal("n5")));
+    removal_mut(&mut desired).dead = true;
+    let proceeds = (vec![StepKind::DeleteNode], false);
+    assert_eq!(next_action(&facts, &desired), proceeds);
+    desired.storage = true;
     let asks = (vec![StepKind::CheckStorage], false);
-    assert_eq!(departs(&facts, &wish), asks);
+    assert_eq!(next_action(&facts, &desired), asks);
     // For a live worker the check ran before the reset.
-    removal_mut(&mut wish).reset = true;
-    assert_eq!(departs(&facts, &wish), goes_on);
+    removal_mut(&mut desired).reset = true;
+    assert_eq!(next_action(&facts, &desired), proceeds);
 }

@@ -3,16 +3,12 @@
 use super::*;
 
 #[test]
-fn a_cluster_without_cluster_info_moves_all_the_same() {
+fn a_rotation_works_without_cluster_info() {
     let (mut facts, intent) = soaking();
-    if let Observed::Known(objects) = &mut facts.objects {
-        objects.info_signed = false;
-    }
+    known_mut(&mut facts.objects).info_signed = false;
     let unsigned = next(&facts, &intent, NOW).steps;
     assert_eq!(kinds(&unsigned), [StepKind::SetObjects]);
-    if let Observed::Known(objects) = &mut facts.objects {
-        objects.info.clear();
-    }
+    known_mut(&mut facts.objects).info.clear();
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
@@ -21,11 +17,9 @@ fn a_cluster_without_cluster_info_moves_all_the_same() {
 }
 
 #[test]
-fn a_dead_load_balancer_can_be_left_for_something_else() {
+fn a_rotation_can_move_away_from_a_dead_load_balancer() {
     let (mut facts, mut intent) = cluster(0);
-    let mut balancer = node_intent(9);
-    (balancer.member, balancer.balancer) = (false, true);
-    intent.nodes.push(balancer);
+    intent.nodes.push(balancer(9));
     let dead = NodeFacts {
         connected: false,
         ..fresh_node()
@@ -44,17 +38,15 @@ fn a_dead_load_balancer_can_be_left_for_something_else() {
     };
     assert!(begins("foreign", true));
     assert!(begins("10.0.0.2", false), "a control plane's own address");
-    assert!(!begins("10.0.0.99", false), "another one of ours");
+    assert!(!begins("10.0.0.99", false), "a managed load balancer");
 }
 
 /// Its agent is connected, but HAProxy is down. One repair is attempted.
 #[test]
-fn a_broken_load_balancer_can_be_left_for_something_else() {
+fn a_rotation_can_move_away_from_a_broken_load_balancer() {
     let (mut facts, mut intent) = cluster(0);
     for n in [8, 9] {
-        let mut balancer = node_intent(n);
-        (balancer.member, balancer.balancer) = (false, true);
-        intent.nodes.push(balancer);
+        intent.nodes.push(balancer(n));
         let mut node = prepared_node();
         node.balancer = Observed::Known(BalancerFacts {
             running: n == 8,
@@ -74,22 +66,25 @@ fn a_broken_load_balancer_can_be_left_for_something_else() {
             ..rotation(Stage::Accept)
         }));
         let round = round::next(facts, &intent, NOW);
-        let mends = kinds(&round.side).contains(&StepKind::ConfigureBalancer);
+        let repairs = kinds(&round.side).contains(&StepKind::ConfigureBalancer);
         let waits = round.operation.waits == [WaitingOn::BalancerOutdated(name("n9"))];
-        assert_eq!(mends, waits, "{host}");
+        assert_eq!(repairs, waits, "{host}");
         waits
     };
-    assert!(waits(&facts, "foreign", true), "it may just start");
+    assert!(
+        waits(&facts, "foreign", true),
+        "HAProxy may only need a start"
+    );
     facts.troubles = vec![failure("n9", StepKind::ConfigureBalancer, 1)].into();
     assert!(!waits(&facts, "foreign", true));
     assert!(!waits(&facts, "10.0.0.2", false), "a control plane's own");
     assert!(!waits(&facts, "10.0.0.8", false), "the other load balancer");
-    assert!(waits(&facts, "vip", false), "it may lead there");
+    assert!(waits(&facts, "vip", false), "the name may lead to it");
 }
 
 /// This happens after `set-names --drop` of such a name, or if the old endpoint had the name of the `kubernetes` Service.
 #[test]
-fn what_members_keep_in_any_case_is_not_waited_for() {
+fn names_that_agents_always_keep_do_not_block_the_drop() {
     let (mut facts, mut intent) = soaking();
     let service = "10.96.0.1";
     let kept = [

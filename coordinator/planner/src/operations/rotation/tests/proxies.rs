@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn one_that_dials_the_address_that_goes_is_started_anew() {
+fn a_proxy_that_uses_the_old_address_is_restarted() {
     let (mut facts, mut intent) = soaking();
     let rotation = rotation_mut(&mut intent);
     rotation.rolling_back = true;
@@ -29,14 +29,15 @@ fn one_that_dials_the_address_that_goes_is_started_anew() {
 fn switching() -> (Facts, Intent) {
     let (mut facts, mut intent) = soaking();
     intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
-    if let Observed::Known(objects) = &mut facts.objects {
-        objects.proxies.values_mut().for_each(String::clear);
-    }
+    known_mut(&mut facts.objects)
+        .proxies
+        .values_mut()
+        .for_each(String::clear);
     (facts, intent)
 }
 
 #[test]
-fn pods_start_beside_files_that_only_people_read() {
+fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
     let alone = &[StepKind::SetCarriers][..];
     let beside = &[StepKind::SetCarriers, StepKind::RestartProxies][..];
     for (node, file, expected) in [
@@ -60,7 +61,7 @@ fn pods_start_beside_files_that_only_people_read() {
 
 /// The control plane that runs the step has just had its kubeconfigs updated, and has not reported since.
 #[test]
-fn nobody_begins_what_another_one_is_at() {
+fn a_running_restart_is_not_started_on_another_node() {
     let (mut facts, intent) = switching();
     assert_eq!(
         kinds(&next(&facts, &intent, NOW).steps),
@@ -73,11 +74,9 @@ fn nobody_begins_what_another_one_is_at() {
 }
 
 #[test]
-fn nobody_writes_objects_that_another_one_is_at() {
+fn a_running_object_update_is_not_started_on_another_node() {
     let (mut facts, intent) = switching();
-    if let Observed::Known(objects) = &mut facts.objects {
-        objects.kubeadm.clear();
-    }
+    known_mut(&mut facts.objects).kubeadm.clear();
     assert_eq!(
         kinds(&next(&facts, &intent, NOW).steps),
         [StepKind::SetObjects]

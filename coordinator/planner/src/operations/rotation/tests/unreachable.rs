@@ -3,13 +3,9 @@
 use super::*;
 
 #[test]
-fn nobody_is_led_to_a_member_that_lacks_the_name() {
+fn a_control_plane_without_the_new_name_is_no_backend() {
     let (mut facts, mut intent) = soaking();
-    intent.nodes.push(NodeIntent {
-        member: false,
-        balancer: true,
-        ..node_intent(9)
-    });
+    intent.nodes.push(balancer(9));
     let all: BTreeSet<NodeName> = intent.members().map(|node| node.name.clone()).collect();
     let mut balancer = fresh_node();
     balancer.balancer = Observed::Known(BalancerFacts {
@@ -34,13 +30,13 @@ fn nobody_is_led_to_a_member_that_lacks_the_name() {
                 _ => None,
             })
     };
-    assert_eq!(pool(&facts), None, "as it is");
+    assert_eq!(pool(&facts), None, "unchanged");
     let away = node_mut(&mut facts, "n3");
     (away.connected, away.endpoint, away.api_ready) = (false, Observed::Unknown, Observed::Unknown);
     assert_eq!(
         pool(&facts),
         None,
-        "its own health check deals with a mere silence"
+        "HAProxy's health check handles a silent node"
     );
     facts.behind.insert(name("n3"));
     let without = Some([name("n1"), name("n2")].into());
@@ -48,7 +44,7 @@ fn nobody_is_led_to_a_member_that_lacks_the_name() {
     assert!(caught_up(&facts, &intent).is_empty());
     // A coordinator that has just restarted does not know whether the node is back.
     let mut restarted = facts.clone();
-    restarted.nodes.insert(name("n3"), unheard_node());
+    restarted.nodes.insert(name("n3"), reconnecting_node());
     assert_eq!(pool(&restarted), None, "it stays in");
 
     // The node is back but its certificate is unknown, so the backends do not change.
@@ -56,9 +52,7 @@ fn nobody_is_led_to_a_member_that_lacks_the_name() {
     assert_eq!(pool(&facts), None, "it stays in");
     let in_pool = |facts: &mut Facts, members: &[&str]| {
         let balancer = node_mut(facts, "n9");
-        if let Observed::Known(balancer) = &mut balancer.balancer {
-            balancer.members = members.iter().map(|it| name(it)).collect();
-        }
+        known_mut(&mut balancer.balancer).members = members.iter().map(|it| name(it)).collect();
     };
     in_pool(&mut facts, &["n1", "n2"]);
     assert_eq!(pool(&facts), None, "it stays out");
@@ -83,7 +77,7 @@ fn nobody_is_led_to_a_member_that_lacks_the_name() {
 
 /// Agents reconnect one by one after a coordinator restart, and report rarely before an operation begins.
 #[test]
-fn a_member_that_is_silent_for_a_moment_is_not_away() {
+fn a_briefly_silent_control_plane_is_not_unreachable() {
     let (mut facts, intent) = soaking();
     for (met, returns_within) in [(true, UNREACHABLE_AFTER_MS), (false, RECONNECT_WITHIN_MS)] {
         let silent = node_mut(&mut facts, "n2");
@@ -115,7 +109,7 @@ fn a_member_that_is_silent_for_a_moment_is_not_away() {
 }
 
 #[test]
-fn a_repair_leaves_alone_what_is_as_kubeadm_made_it() {
+fn a_repair_leaves_kubeadms_original_proxies_alone() {
     let (mut facts, mut intent) = cluster(1);
     let rotation = rotation_mut(&mut intent);
     (rotation.other, rotation.target) = (None, address("10.0.0.1"));
@@ -135,7 +129,7 @@ fn a_repair_leaves_alone_what_is_as_kubeadm_made_it() {
 
 /// No other node is installed during a rotation.
 #[test]
-fn a_load_balancer_that_came_back_empty_is_made_anew() {
+fn a_load_balancer_that_came_back_empty_is_reinstalled() {
     let (mut facts, mut intent) = cluster(1);
     let mut balancer = node_intent(6);
     (balancer.member, balancer.balancer) = (false, true);
@@ -143,16 +137,16 @@ fn a_load_balancer_that_came_back_empty_is_made_anew() {
     for n in [5, 6] {
         facts.nodes.insert(name(&format!("n{n}")), fresh_node());
     }
-    let looked_at: Vec<_> = round::next(&facts, &intent, NOW)
+    let checked: Vec<_> = round::next(&facts, &intent, NOW)
         .side
         .into_iter()
         .filter(|step| step.kind() == StepKind::Preflight)
         .collect();
-    assert_eq!(looked_at, [SideStep::Preflight { node: name("n6") }]);
+    assert_eq!(checked, [SideStep::Preflight { node: name("n6") }]);
 }
 
 #[test]
-fn a_machine_that_came_back_empty_is_no_case_for_a_repair() {
+fn a_machine_that_came_back_empty_triggers_no_repair() {
     let (mut facts, mut intent) = soaking();
     intent.operation = None;
     facts.behind.insert(name("n3"));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn starting_one_row_a_rule() {
+fn each_rule_of_a_start_applies() {
     let rows: Vec<TimedRow> = vec![
         (
             "all members at once",
@@ -12,7 +12,7 @@ fn starting_one_row_a_rule() {
             "start n1 start n2 start n3",
         ),
         (
-            "those that are there",
+            "only reachable ones",
             |f| node_mut(f, "n2").connected = false,
             NOW,
             "start n1 start n3",
@@ -28,7 +28,7 @@ fn starting_one_row_a_rule() {
             r#"MemberListUnknown Offline(NodeName("n2")) Offline(NodeName("n3"))"#,
         ),
         (
-            "no quorum is waited for without end",
+            "a quorum is awaited indefinitely",
             |f| {
                 set(f, "n1", false);
                 node_mut(f, "n2").connected = false;
@@ -47,7 +47,7 @@ fn starting_one_row_a_rule() {
             r#"MemberNotServing { name: "n3" }"#,
         ),
         (
-            "it is not waited for without end",
+            "it is awaited only until the deadline",
             |f| {
                 set_all(f, &["n1", "n2", "n3"], false);
                 node_mut(f, "n3").api_ready = Observed::Known(false);
@@ -62,12 +62,10 @@ fn starting_one_row_a_rule() {
             "start n4",
         ),
         (
-            "which lead to somebody",
+            "which must have a healthy backend",
             |f| {
                 set_all(f, &["n1", "n2", "n3", "n4"], false);
-                if let Observed::Known(balancer) = &mut node_mut(f, "n4").balancer {
-                    balancer.up.clear();
-                }
+                known_mut(&mut node_mut(f, "n4").balancer).up.clear();
             },
             NOW,
             "BalancerNotReady",
@@ -79,7 +77,7 @@ fn starting_one_row_a_rule() {
             "start n5",
         ),
         (
-            "which are to be ready",
+            "which must become Ready",
             |f| {
                 set_all(f, &["n1", "n2", "n3", "n4", "n5"], false);
                 node_mut(f, "n5").node_ready = Observed::Known(false);
@@ -88,7 +86,7 @@ fn starting_one_row_a_rule() {
             r#"NodeNotReady(NodeName("n5"))"#,
         ),
         (
-            "a worker whose machine is away",
+            "an unreachable worker is awaited",
             |f| {
                 set_all(f, &["n1", "n2", "n3", "n4"], false);
                 node_mut(f, "n5").connected = false;
@@ -97,7 +95,7 @@ fn starting_one_row_a_rule() {
             r#"Offline(NodeName("n5"))"#,
         ),
         (
-            "for so long",
+            "until the deadline",
             |f| {
                 set_all(f, &["n1", "n2", "n3", "n4"], false);
                 node_mut(f, "n5").connected = false;
@@ -106,17 +104,17 @@ fn starting_one_row_a_rule() {
             "complete",
         ),
         (
-            "all of it runs",
+            "everything is running",
             |f| set_all(f, &["n1", "n2", "n3", "n4", "n5"], false),
             NOW,
             "complete",
         ),
     ];
     for (what, change, now, expected) in rows {
-        let (mut facts, wish) = all_stopped();
+        let (mut facts, desired) = all_stopped();
         change(&mut facts);
         assert_eq!(
-            done(&facts, &wish, Wanted::Running, now),
+            done(&facts, &desired, Wanted::Running, now),
             expected,
             "{what}"
         );
@@ -124,10 +122,10 @@ fn starting_one_row_a_rule() {
 }
 
 #[test]
-fn who_comes_back_after_the_start_is_started() {
-    let (mut facts, wish) = cluster();
+fn a_node_that_returns_after_the_start_is_started() {
+    let (mut facts, desired) = cluster();
     set(&mut facts, "n5", true);
-    let round = round::next(&facts, &wish, NOW);
+    let round = round::next(&facts, &desired, NOW);
     let step = SideStep::StartNode { node: name("n5") };
     assert!(round.side.contains(&step), "{:?}", round.side);
     assert_eq!(round.progress[&name("n5")].phase, Phase::Stopped);
@@ -138,22 +136,22 @@ fn who_comes_back_after_the_start_is_started() {
 fn it_starts_in_whatever_order_machines_come_back() {
     let names = ["n1", "n2", "n3", "n4", "n5"];
     for seed in 0..120_usize {
-        let (mut facts, wish) = all_stopped();
+        let (mut facts, desired) = all_stopped();
         names
             .iter()
             .for_each(|n| node_mut(&mut facts, n).connected = false);
         let mut away: Vec<&str> = names.to_vec();
-        let mut dice = seed;
+        let mut random = seed;
         let mut complete = false;
         for round in 0..60 {
             if !away.is_empty() && round % 2 == 0 {
-                let back = away.remove(dice % away.len());
-                dice = dice / 2 + 7 * seed;
+                let back = away.remove(random % away.len());
+                random = random / 2 + 7 * seed;
                 node_mut(&mut facts, back).connected = true;
             }
-            let mut asked_for = wish.clone();
-            asked_for.operation = Some(ActiveOperation::Shutdown(asked(Wanted::Running)));
-            let decision = round::next(&facts, &asked_for, NOW).operation;
+            let mut starting = desired.clone();
+            starting.operation = Some(ActiveOperation::Shutdown(asked(Wanted::Running)));
+            let decision = round::next(&facts, &starting, NOW).operation;
             for (at, step) in decision.steps.iter().enumerate() {
                 let killed = (seed + round + at) % 3 == 0;
                 if !killed {
@@ -168,11 +166,11 @@ fn it_starts_in_whatever_order_machines_come_back() {
 
 /// The second load balancer must work too, since it is the failover for the first.
 #[test]
-fn a_start_waits_until_every_load_balancer_leads_on() {
-    let (mut facts, mut wish) = cluster();
-    wish.nodes[4].worker = false;
-    wish.nodes[4].balancer = true;
-    let waits = |facts: &Facts| done(facts, &wish, Wanted::Running, NOW);
+fn a_start_waits_until_every_load_balancer_forwards() {
+    let (mut facts, mut desired) = cluster();
+    desired.nodes[4].worker = false;
+    desired.nodes[4].balancer = true;
+    let waits = |facts: &Facts| done(facts, &desired, Wanted::Running, NOW);
     assert_eq!(waits(&facts), "BalancerNotReady");
     let first = facts.node(&name("n4")).balancer.clone();
     node_mut(&mut facts, "n5").balancer = first;
@@ -181,9 +179,9 @@ fn a_start_waits_until_every_load_balancer_leads_on() {
 
 #[test]
 fn a_start_does_not_wait_for_a_reinstalled_load_balancer() {
-    let (mut facts, mut wish) = cluster();
-    wish.nodes[4].worker = false;
-    wish.nodes[4].balancer = true;
+    let (mut facts, mut desired) = cluster();
+    desired.nodes[4].worker = false;
+    desired.nodes[4].balancer = true;
     node_mut(&mut facts, "n5").marks = Observed::Known(Default::default());
-    assert_eq!(done(&facts, &wish, Wanted::Running, NOW), "complete");
+    assert_eq!(done(&facts, &desired, Wanted::Running, NOW), "complete");
 }

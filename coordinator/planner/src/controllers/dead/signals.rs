@@ -1,0 +1,88 @@
+//! Decides from three independent signals whether a node is dead.
+
+use super::fence_ms;
+use crate::model::{Facts, Intent, MemberList, NodeIntent, Observed, Signal, Time, WaitingOn};
+
+/// Every reason not to consider the node dead. The rules are the same for control planes and workers.
+pub fn doubts(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
+    let after = intent.dead_nodes.after_ms;
+    let mut reasons = Vec::new();
+    let mut remaining_ms = 0;
+    for (signal, since) in [
+        (Signal::Agent, agent(facts, node)),
+        (Signal::Kubelet, kubelet(facts, node)),
+        (Signal::Etcd, etcd(facts, node)),
+    ] {
+        let name = node.name.clone();
+        match since {
+            Observed::Unknown => reasons.push(WaitingOn::SignalUnknown { node: name, signal }),
+            Observed::Known(Absence::Present) => {
+                reasons.push(WaitingOn::SignalAlive { node: name, signal })
+            }
+            Observed::Known(Absence::NotApplicable) => {}
+            Observed::Known(Absence::Since(since)) => {
+                remaining_ms = after.saturating_sub(now.since(since)).max(remaining_ms);
+            }
+        }
+    }
+    match fence_ms(intent) {
+        // Without fencing its pods may still run, so wait until its agent has had time to reconnect.
+        None => {
+            remaining_ms = facts
+                .node(&node.name)
+                .reconnect_grace_ms(now)
+                .max(remaining_ms)
+        }
+        Some(_) if facts.armed.contains(&node.name) => {}
+        Some(_) => reasons.push(WaitingOn::NotFenced(node.name.clone())),
+    }
+    if reasons.is_empty() && remaining_ms > 0 {
+        reasons.push(WaitingOn::NotDeadYet {
+            node: node.name.clone(),
+            remaining_ms,
+        });
+    }
+    reasons
+}
+
+/// Since when a signal has been absent.
+enum Absence {
+    Present,
+    Since(Time),
+    /// The signal does not apply to this node.
+    NotApplicable,
+}
+
+fn absence(observed: &Observed<Option<Time>>) -> Observed<Absence> {
+    match observed {
+        Observed::Unknown => Observed::Unknown,
+        Observed::Known(None) => Observed::Known(Absence::Present),
+        Observed::Known(Some(time)) => Observed::Known(Absence::Since(*time)),
+    }
+}
+
+fn agent(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
+    absence(&facts.node(&node.name).life.silent_since)
+}
+
+fn kubelet(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
+    let life = &facts.node(&node.name).life;
+    match life.lease.known().zip(life.object.known()) {
+        Some((lease, _)) => Observed::Known(Absence::Since(lease.unchanged_since)),
+        // Without a lease or a Node object, the node has not joined yet or cannot be observed.
+        None => Observed::Unknown,
+    }
+}
+
+fn etcd(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
+    if !node.member {
+        return Observed::Known(Absence::NotApplicable);
+    }
+    match &facts.etcd.list {
+        MemberList::Unknown | MemberList::Conflict(_) => Observed::Unknown,
+        MemberList::Known(_) if facts.member(&node.peer_url).is_none() => {
+            Observed::Known(Absence::NotApplicable)
+        }
+        MemberList::Known(_) => absence(&facts.node(&node.name).life.peer_away_since),
+    }
+}
