@@ -22,6 +22,12 @@ pub fn is_usable(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     facts.node(&node.name).connected && serves(facts, intent, node) == Some(true)
 }
 
+/// Whether this load balancer runs and has a healthy backend.
+pub fn forwards(facts: &Facts, node: &NodeIntent) -> bool {
+    let balancer = facts.node(&node.name).balancer.known();
+    balancer.is_some_and(|it| it.running && !it.up.is_empty())
+}
+
 /// A control plane that can run API calls. One that is being removed is the last resort.
 pub fn api_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     api_member_where(facts, intent, |name| !intent.is_leaving(name))
@@ -77,16 +83,14 @@ pub fn unfinished_bootstrap(facts: &Facts, intent: &Intent) -> Option<NodeName> 
         return None;
     };
     let name = &intent.by_peer_url(&only.peer_url)?.name;
-    let finished = facts.node(name).marks.known().is_some_and(|it| it.finished);
+    let finished = facts.node(name).is_marked(|it| it.finished);
     (!finished).then(|| name.clone())
 }
 
 pub fn installed(facts: &Facts, node: &NodeIntent) -> bool {
-    let known = facts.node(&node.name);
-    known
-        .marks
-        .known()
-        .is_some_and(|m| m.install == node.wants.install)
+    facts
+        .node(&node.name)
+        .is_marked(|m| m.install == node.wants.install)
 }
 
 /// Whether the node is part of the cluster. Such a node gets no more preflight checks and is not reinstalled.

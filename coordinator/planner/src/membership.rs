@@ -1,4 +1,4 @@
-//! Changes of etcd's membership. One lock per cluster ([`Change`](crate::model::Change)) allows one change at a time, and each step is
+//! Changes of etcd's membership. One lock per cluster ([`Change`]) allows one change at a time, and each step is
 //! decided from the current member list.
 
 pub mod bootstrap;

@@ -16,6 +16,7 @@ pub struct Progress {
     pub phase: Phase,
     pub detail: String,
     /// The wait can end without the operator, for example when a node returns, etcd heals or a backoff ends.
+    #[serde(rename = "may_pass")]
     pub may_pass: bool,
     /// No step is running on the node. This is often just the moment between two steps.
     pub idle: bool,
@@ -72,7 +73,7 @@ fn of_node(
             failure.last_error
         ));
     }
-    if known.marks.known().is_some_and(|marks| marks.stopped) {
+    if known.is_marked(|marks| marks.stopped) {
         return Progress::new(Phase::Stopped, "");
     }
     if health::joined(facts, node) && !facts.dirty.contains(name) {

@@ -19,6 +19,7 @@ use crate::model::{
     Advance, BalancerFacts, Context, Decision, NodeIntent, NodeName, SideStep, WaitingOn,
 };
 use crate::safety::storage;
+use std::collections::BTreeSet;
 
 /// How long requests get to finish once no load balancer forwards to a node. Clients with longer connections are told to reconnect when
 /// the node stops serving.
@@ -109,15 +110,7 @@ pub fn next(rollout: &impl Rollout, cx: Context<'_>) -> Decision {
                     continue;
                 }
                 NodeState::Blocked(wait) => Some(Decision::wait([wait])),
-                NodeState::Pending => match rollout.admission_blocker(cx, node) {
-                    Some(wait) => Some(Decision::wait([wait])),
-                    None => {
-                        if rollout.leaves_balancers(cx, node) {
-                            decision.out_of_balancers.insert(node.name.clone());
-                        }
-                        next_stage(rollout, cx, node)
-                    }
-                },
+                NodeState::Pending => next_stage(rollout, cx, node, &mut decision.out_of_balancers),
             };
             match stage {
                 Some(stage) => unfinished.push(stage),
@@ -138,12 +131,21 @@ pub fn next(rollout: &impl Rollout, cx: Context<'_>) -> Decision {
     decision.advance_if_idle(Advance::Complete)
 }
 
-/// The first unfinished stage of an admitted node.
-fn next_stage(rollout: &impl Rollout, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
-    if rollout.leaves_balancers(cx, node)
-        && let Some(wait) = wait_for_balancers(cx, node, Backend::Removed)
-    {
-        return Some(wait);
+/// The first unfinished stage of a pending node.
+fn next_stage(
+    rollout: &impl Rollout,
+    cx: Context<'_>,
+    node: &NodeIntent,
+    out_of_balancers: &mut BTreeSet<NodeName>,
+) -> Option<Decision> {
+    if let Some(wait) = rollout.admission_blocker(cx, node) {
+        return Some(Decision::wait([wait]));
+    }
+    if rollout.leaves_balancers(cx, node) {
+        out_of_balancers.insert(node.name.clone());
+        if let Some(wait) = wait_for_balancers(cx, node, Backend::Removed) {
+            return Some(wait);
+        }
     }
     if rollout.needs_drain(cx, node) {
         return Some(via_peer(cx, node, |via| {

@@ -72,7 +72,7 @@ fn with_controllers(
     let Context { facts, intent, now } = cx;
     let mut steps = controllers::steps(cx, &decision.out_of_balancers);
     let membership = membership::with_request(cx, decision.membership.clone());
-    let mut membership = images::first(membership, &steps);
+    let mut membership = images::before_membership_change(membership, &steps);
     if let Membership::Begin(change, _) = &membership
         && let Some(wait) = operation.change_blocker(change.kind)
     {

@@ -9,12 +9,12 @@ use crate::model::{Facts, Member, MemberHealth, NodeIntent, Time, WaitingOn};
 /// first observation, which is later than etcd's, so the call is never refused.
 pub const STABLE_FOR_MS: u64 = 5_000;
 /// How many entries a follower may lag. Comparable tools use 250 to 1000, and a busy cluster stays far below that.
-pub const MAX_LAG_ENTRIES: u64 = 1_000;
+const MAX_LAG_ENTRIES: u64 = 1_000;
 /// etcd's default quota, which is assumed if an agent reports none.
 pub const DEFAULT_DB_QUOTA: u64 = 2 * 1024 * 1024 * 1024;
 /// The largest database that allows a join, in percent of the quota. A joiner must receive all of it, and a quota alarm blocks every
 /// change.
-pub const MAX_DB_PERCENT: u64 = 80;
+const MAX_DB_PERCENT: u64 = 80;
 
 /// Every reason not to add `joiner` now.
 pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<WaitingOn> {

@@ -258,6 +258,12 @@ pub fn health_mut(facts: &mut Facts, index: usize) -> &mut MemberHealth {
     known_mut(&mut members_mut(facts)[index].health)
 }
 
+pub fn set_leader(facts: &mut Facts, id: u64) {
+    for member in members_mut(facts) {
+        known_mut(&mut member.health).leader = id;
+    }
+}
+
 pub fn kinds(steps: &[SideStep]) -> Vec<StepKind> {
     steps.iter().map(SideStep::kind).collect()
 }

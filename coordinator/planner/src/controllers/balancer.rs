@@ -7,20 +7,19 @@ use std::collections::BTreeSet;
 pub fn step(
     facts: &Facts,
     intent: &Intent,
-    node: &NodeName,
+    node: &NodeIntent,
     excluded: &BTreeSet<NodeName>,
     now: Time,
 ) -> Option<SideStep> {
-    if is_abandoned(facts, intent, node) {
+    if !node.balancer || is_abandoned(facts, intent, &node.name) {
         return None;
     }
-    let known = facts.node(node);
-    let balancer = known.balancer.known()?;
+    let balancer = facts.node(&node.name).balancer.known()?;
     let members = wanted_backends(facts, intent, &balancer.members, excluded, now);
     let pool = balancer.retired || balancer.members == members;
     let current = balancer.running && balancer.current && pool;
     (!current).then(|| SideStep::ConfigureBalancer {
-        node: node.clone(),
+        node: node.name.clone(),
         members,
     })
 }
@@ -70,7 +69,8 @@ fn lacks_endpoint_name(
     let known = facts.node(&node.name);
     let reachable = known.connected || known.reconnect_grace_ms(now) > 0;
     let stays = || reachable && present.contains(&node.name);
-    facts.behind.contains(&node.name) && !sans::complete(facts, intent, node).unwrap_or_else(stays)
+    facts.behind.contains(&node.name)
+        && !sans::has_wanted(facts, intent, node).unwrap_or_else(stays)
 }
 
 /// Whether clients reach the rotation's target through managed load balancers. If they do not, all of those may be down.

@@ -204,8 +204,7 @@ fn kubernetes_nodes(intent: &Intent) -> impl Iterator<Item = &NodeIntent> {
 /// Whether the node has joined and is connected, but has not confirmed that it will fence itself.
 fn is_unarmed(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     let known = facts.node(&node.name);
-    let joined = known.marks.known();
-    let joined = joined.is_some_and(|marks| marks.finished || marks.worker);
+    let joined = known.is_marked(|marks| marks.finished || marks.worker);
     fence_ms(intent).is_some() && joined && known.connected && !facts.armed.contains(&node.name)
 }
 

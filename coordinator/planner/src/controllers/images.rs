@@ -6,10 +6,11 @@ use crate::model::{
 };
 
 /// Whether the node has imported another set of archives than the desired one.
-pub fn are_outdated(facts: &Facts, node: &NodeIntent) -> bool {
-    let marks = facts.node(&node.name).marks.known();
+fn are_outdated(facts: &Facts, node: &NodeIntent) -> bool {
     node.runs_workloads()
-        && marks.is_some_and(|marks| marks.images != node.wants.images)
+        && facts
+            .node(&node.name)
+            .is_marked(|marks| marks.images != node.wants.images)
         && (installed(facts, node) || joined(facts, node))
 }
 
@@ -44,7 +45,7 @@ pub(super) fn are_pending(facts: &Facts, intent: &Intent) -> bool {
 }
 
 /// A node gets its images before its etcd is started from them.
-pub fn first(membership: Membership, side: &[SideStep]) -> Membership {
+pub fn before_membership_change(membership: Membership, side: &[SideStep]) -> Membership {
     let (Membership::Begin(_, MembershipStep::Found { node } | MembershipStep::Add { node, .. })
     | Membership::Continue(MembershipStep::Found { node })) = &membership
     else {

@@ -76,7 +76,7 @@ fn node_step(
     if !known.connected || facts.busy(name) {
         return None;
     }
-    if holds_lock(facts, name) {
+    if facts.change.as_ref().is_some_and(|it| &it.node == name) {
         // Its membership change cannot complete while its etcd is down, so corrections must reach it in the meantime.
         let stalled = is_stalled(facts, intent, node, shared.now);
         let repairs = stalled || bootstrap::lock_holder(facts).as_ref() == Some(name);
@@ -86,15 +86,13 @@ fn node_step(
         let import = images::step(facts, node).filter(|_| repairs);
         return import.or_else(|| stalled.then(|| SideStep::Finish { node: name.clone() }));
     }
+    let balancer_step = || balancer::step(facts, intent, node, shared.out_of_balancers, shared.now);
     if intent.is_leaving(name) {
         // Its replacement cannot be promoted until the bootstrap has finished.
         if health::unfinished_bootstrap(facts, intent).as_ref() == Some(name) {
             return Some(SideStep::Finish { node: name.clone() });
         }
-        return node
-            .balancer
-            .then(|| balancer::step(facts, intent, name, shared.out_of_balancers, shared.now))
-            .flatten();
+        return balancer_step();
     }
     if facts.dirty.contains(name) {
         return (!facts.is_clean(name)).then(|| SideStep::Reset { node: name.clone() });
@@ -107,12 +105,7 @@ fn node_step(
     if !set_up && !joined(facts, node) {
         return install_step(facts, node, shared);
     }
-    if node.balancer
-        && let Some(step) = balancer::step(facts, intent, name, shared.out_of_balancers, shared.now)
-    {
-        return Some(step);
-    }
-    if let Some(step) = images::step(facts, node) {
+    if let Some(step) = balancer_step().or_else(|| images::step(facts, node)) {
         return Some(step);
     }
     if node.member {
@@ -207,11 +200,7 @@ fn control_plane_step(
 fn ca_source(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let has_cas = |name: &NodeName| {
         let known = facts.node(name);
-        known.connected
-            && known
-                .marks
-                .known()
-                .is_some_and(|m| m.authority || m.finished)
+        known.connected && known.is_marked(|m| m.authority || m.finished)
     };
     let stays = |name: &NodeName| has_cas(name) && !intent.is_leaving(name);
     let founder = facts.founder.clone().filter(stays);
@@ -227,34 +216,18 @@ fn joins_via(facts: &Facts, intent: &Intent) -> Option<NodeName> {
 
 fn endpoint_serves(facts: &Facts, intent: &Intent) -> bool {
     match intent.balancing {
-        Balancing::Managed => intent.balancers().any(|n| {
-            facts
-                .node(&n.name)
-                .balancer
-                .known()
-                .is_some_and(|b| b.running && !b.up.is_empty())
-        }),
+        Balancing::Managed => intent.balancers().any(|it| health::forwards(facts, it)),
         Balancing::None | Balancing::External => api_member(facts, intent).is_some(),
     }
 }
 
 /// Whether the node is installed and claimed by this cluster. An installation left by another cluster needs new preflight checks.
 fn is_provisioning(facts: &Facts, node: &NodeIntent) -> bool {
-    let marks = facts.node(&node.name).marks.known();
-    marks.is_some_and(|marks| marks.claimed) && installed(facts, node)
+    facts.node(&node.name).is_marked(|marks| marks.claimed) && installed(facts, node)
 }
 
 fn passed_preflight(facts: &Facts, node: &NodeIntent) -> bool {
-    let known = facts.node(&node.name);
-    known
-        .marks
-        .known()
-        .is_some_and(|m| m.preflight == node.wants.preflight)
-}
-
-fn holds_lock(facts: &Facts, node: &NodeName) -> bool {
     facts
-        .change
-        .as_ref()
-        .is_some_and(|change| &change.node == node)
+        .node(&node.name)
+        .is_marked(|m| m.preflight == node.wants.preflight)
 }

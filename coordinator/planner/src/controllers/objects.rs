@@ -29,7 +29,10 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     if uploads_config(facts, intent, &via) {
         steps.push(SideStep::UploadConfig { via: via.clone() });
     } else if let Some(wanted) = &intent.manifests
-        && !any_marker(facts, |marks| &marks.manifests == wanted)
+        && !facts
+            .nodes
+            .values()
+            .any(|it| it.is_marked(|marks| &marks.manifests == wanted))
         && !images::are_pending(facts, intent)
     {
         steps.push(SideStep::ApplyManifests { via: via.clone() });
@@ -83,18 +86,12 @@ fn configure_node(
     })
 }
 
-fn any_marker(facts: &Facts, holds: impl Fn(&Marks) -> bool) -> bool {
-    facts
-        .nodes
-        .values()
-        .any(|node| node.marks.known().is_some_and(&holds))
-}
-
 /// Whether kubeadm's ConfigMaps are updated now: only ahead of a join or an add-on, which may depend on them.
 pub fn uploads_config(facts: &Facts, intent: &Intent, via: &NodeName) -> bool {
     let joins = |node: &NodeIntent| {
-        let marks = facts.node(&node.name).marks.known();
-        marks.is_some_and(|it| !it.finished && !it.worker)
+        facts
+            .node(&node.name)
+            .is_marked(|it| !it.finished && !it.worker)
             && node.runs_workloads()
             && !intent.is_leaving(&node.name)
     };

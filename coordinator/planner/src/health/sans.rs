@@ -13,7 +13,7 @@ pub fn covers(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool>
 }
 
 /// Whether the certificate has all wanted names, or `None` if that is unknown.
-pub fn complete(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
+pub fn has_wanted(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
     let served = served(facts, intent, node)?;
     Some(difference(&served, intent, node).0.is_empty())
 }

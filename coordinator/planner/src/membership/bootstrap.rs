@@ -30,8 +30,9 @@ pub fn candidate(facts: &Facts, intent: &Intent) -> Option<NodeName> {
 /// A control plane whose markers show that it joined an existing cluster. If there is one, no node may bootstrap.
 pub fn joiner(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let joined = |node: &&NodeIntent| {
-        let marks = facts.node(&node.name).marks.known();
-        marks.is_some_and(|it| it.prepared && it.finished)
+        facts
+            .node(&node.name)
+            .is_marked(|it| it.prepared && it.finished)
     };
     intent.members().find(joined).map(|it| it.name.clone())
 }
@@ -44,8 +45,7 @@ pub fn lock_holder(facts: &Facts) -> Option<NodeName> {
 
 /// Whether the node is known to hold no etcd data. Certificates do not count, since they can be created again.
 pub fn holds_nothing(node: &NodeFacts) -> bool {
-    let marks = node.marks.known();
-    node.etcd_running.is(&false) && marks.is_some_and(|it| !it.founded && !it.finished)
+    node.etcd_running.is(&false) && node.is_marked(|it| !it.founded && !it.finished)
 }
 
 /// The nodes that block a bootstrap after a restore of the coordinator, because they have not reported or have lost the cluster that
@@ -69,7 +69,7 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
         // The bootstrap node is recorded when it creates the CAs.
         return Some(Membership::Wait(possible_data_holders(facts)));
     };
-    let bootstrapped = facts.node(name).marks.known().is_some_and(|it| it.founded);
+    let bootstrapped = facts.node(name).is_marked(|it| it.founded);
     let exists = bootstrapped || facts.formed || !facts.members().is_empty();
     (!exists).then(|| begin_on(facts, intent, name, now))
 }
@@ -82,7 +82,7 @@ fn begin_on(facts: &Facts, intent: &Intent, name: &NodeName, now: Time) -> Membe
     if !known.connected {
         return Membership::Wait(vec![WaitingOn::MayHoldData(name.clone())]);
     }
-    let has_cas = known.marks.known().is_some_and(|m| m.authority);
+    let has_cas = known.is_marked(|m| m.authority);
     let holders = possible_data_holders(facts);
     if !has_cas && !holders.is_empty() {
         return Membership::Wait(holders);
@@ -107,7 +107,7 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
     }
     let known = facts.node(node);
     // A serving member is not enough: a power failure may have lost the bootstrap's other files.
-    let bootstrapped = known.marks.known().is_some_and(|marks| marks.founded);
+    let bootstrapped = known.is_marked(|marks| marks.founded);
     if bootstrapped
         && facts
             .member(&change.peer_url)

@@ -71,10 +71,7 @@ fn not_ready(facts: &Facts, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
     if !known.connected {
         return vec![WaitingOn::Offline(node.name.clone())];
     }
-    let prepared = known
-        .marks
-        .known()
-        .is_some_and(|m| m.prepared && !m.outdated);
+    let prepared = known.is_marked(|m| m.prepared && !m.outdated);
     if !prepared || facts.dirty.contains(&node.name) || facts.busy(&node.name) {
         return vec![WaitingOn::NotPrepared(node.name.clone())];
     }
@@ -173,7 +170,7 @@ pub fn adopt(facts: &Facts, intent: &Intent, learner: &Member, now: Time) -> Opt
     let node = intent.by_peer_url(&learner.peer_url)?;
     let known = facts.node(&node.name);
     let runs = known.connected && known.etcd_running.is(&true);
-    let prepared = known.marks.known().is_some_and(|it| it.prepared);
+    let prepared = known.is_marked(|it| it.prepared);
     let held = facts.busy(&node.name) || facts.dirty.contains(&node.name);
     if !runs || !prepared || held || facts.failed(&node.name).is_some() {
         return None;
@@ -260,7 +257,7 @@ pub fn failure(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Op
     } else if syncing && now.since(change.since) >= JOINER_SYNC_MS {
         Some(Failure::NeverCaughtUp)
     } else {
-        let outdated = known.marks.known().is_some_and(|it| it.outdated);
+        let outdated = known.is_marked(|it| it.outdated);
         outdated.then_some(Failure::Outdated)
     }
 }

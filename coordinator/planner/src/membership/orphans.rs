@@ -104,7 +104,7 @@ fn is_due(facts: &Facts, intent: &Intent, member: &Member, now: Time) -> bool {
     };
     let known = facts.node(&node.name);
     let old = now.since(member.seen_since) >= intent.orphans_after_ms;
-    let prepared_by_us = known.marks.known().is_some_and(|it| it.prepared);
+    let prepared_by_us = known.is_marked(|it| it.prepared);
     let dead = known.connected && known.etcd_running.is(&false);
     let silent = known.is_silent(UNREACHABLE_AFTER_MS, now);
     let empty = member.learner && !member.started();

@@ -49,13 +49,17 @@ pub struct MemberHealth {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeKind {
+    #[serde(rename = "Found")]
     Found,
     Join,
     /// Removes a listed node's stale member: a learner without a join, or a voter that never started.
+    #[serde(rename = "DropGhost")]
     DropGhost,
     /// Removes an orphaned member.
+    #[serde(rename = "DropStray")]
     DropStray,
     /// Removes the member of a node that is being removed.
+    #[serde(rename = "Leave")]
     Leave,
     /// Rebuilds a cluster that has lost its quorum from one survivor.
     Recover,

@@ -237,6 +237,13 @@ impl Has for Running {
     }
 }
 
+impl NodeFacts {
+    /// Whether the node's markers are known and satisfy `predicate`.
+    pub fn is_marked(&self, predicate: impl FnOnce(&Marks) -> bool) -> bool {
+        self.marks.known().is_some_and(predicate)
+    }
+}
+
 impl Facts {
     pub fn node(&self, name: &NodeName) -> &NodeFacts {
         self.nodes.get(name).unwrap_or(&UNKNOWN)
@@ -296,8 +303,7 @@ impl Facts {
     /// Whether the node is known to hold nothing of this cluster, and runs no step that could leave something. Anything else on it is
     /// not ours to reset.
     pub fn is_clean(&self, node: &NodeName) -> bool {
-        let marks = self.node(node).marks.known();
-        marks.is_some_and(|it| !it.claimed) && !self.busy(node)
+        self.node(node).is_marked(|it| !it.claimed) && !self.busy(node)
     }
 
     pub fn trouble(&self, kind: StepKind, subject: &NodeName) -> Option<&Trouble> {

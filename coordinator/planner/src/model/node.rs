@@ -17,7 +17,7 @@ impl fmt::Display for NodeName {
 pub struct Digest(pub String);
 
 /// A capability that older agents lack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Skill {
     /// Transfers etcd's leadership while holding clients' requests.
     HandOver,

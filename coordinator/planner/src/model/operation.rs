@@ -33,15 +33,16 @@ pub struct Recovery {
     #[serde(default)]
     pub snapshot: Option<String>,
     /// Machines that the operator has declared lost.
+    #[serde(rename = "gone")]
     pub gone: BTreeSet<NodeName>,
     /// Machines that the operator named as lost, but whose agents still seemed to answer. They count as gone once they fall silent.
-    #[serde(default)]
+    #[serde(default, rename = "expendable")]
     pub expendable: BTreeSet<NodeName>,
     /// Members whose etcd the recovery has stopped.
     #[serde(default)]
     pub stopped: BTreeSet<NodeName>,
     /// The single-member cluster has been created.
-    #[serde(default)]
+    #[serde(default, rename = "made")]
     pub made: bool,
 }
 
@@ -117,6 +118,7 @@ pub struct Leaving {
     /// The operator has declared the node dead, so steps that would run on it are skipped.
     pub dead: bool,
     /// The replacement. It has the same name if it is a new or reinstalled machine that takes over that name.
+    #[serde(rename = "successor")]
     pub successor: Option<NodeName>,
     /// The operator has overridden the storage check.
     #[serde(default)]

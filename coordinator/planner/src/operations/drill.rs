@@ -20,7 +20,7 @@ use crate::safety::{self, quorum, storage};
 
 /// How long a drill may wait to start. A member recovers from a brief disturbance within this time, and a later start would surprise the
 /// operator.
-pub const START_DEADLINE_MS: u64 = 30_000;
+const START_DEADLINE_MS: u64 = 30_000;
 
 impl Operation for Drill {
     fn next(&self, cx: Context<'_>) -> Decision {
@@ -162,12 +162,9 @@ fn downtime(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) ->
     if own && serves {
         return Some(WaitingOn::EndpointIs(node.name.clone()));
     }
-    let forwards = |it: &&NodeIntent| {
-        let known = facts.node(&it.name).balancer.known();
-        it.name != node.name && known.is_some_and(|it| it.running && !it.up.is_empty())
-    };
+    let forwards = |it: &NodeIntent| it.name != node.name && health::forwards(facts, it);
     let balances = intent.balancing == Balancing::Managed && takes_balancer(drill, node);
-    (balances && intent.balancers().find(forwards).is_none())
+    (balances && !intent.balancers().any(forwards))
         .then(|| WaitingOn::LastBalancer(node.name.clone()))
 }
 

@@ -240,10 +240,12 @@ impl Teardown<'_> {
             }
         };
         let has_marker = |peer: &&NodeIntent| {
-            let markers = cx.facts.node(&peer.name).marks.known();
             peer.name != node.name
                 && health::is_usable(cx.facts, cx.intent, peer)
-                && markers.is_some_and(|it| it.configured.contains_key(&node.name))
+                && cx
+                    .facts
+                    .node(&peer.name)
+                    .is_marked(|it| it.configured.contains_key(&node.name))
         };
         match cx.intent.members().find(has_marker) {
             Some(peer) => Some(delete(peer.name.clone())),

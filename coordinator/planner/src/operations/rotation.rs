@@ -192,7 +192,7 @@ pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
         None => true,
         Some(node) => {
             facts.node(name).connected
-                && (!node.member || sans::complete(facts, intent, node) == Some(true))
+                && (!node.member || sans::has_wanted(facts, intent, node) == Some(true))
                 && references::node_is_current(facts, intent, name) == Some(true)
                 && proxy(name)
         }

@@ -3,7 +3,6 @@
 use super::*;
 use crate::model::*;
 use crate::testing::*;
-use std::collections::BTreeSet;
 
 #[derive(Default)]
 struct Reboot {

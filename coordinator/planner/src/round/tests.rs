@@ -31,11 +31,9 @@ fn joining(stage: Option<Member>, started: bool) -> (Facts, Intent) {
         members.push(member);
     }
     facts.change = Some(Change {
-        kind: ChangeKind::Join,
-        node: name("n3"),
-        peer_url: peer_url(3),
         since: Time(NOW.0 - 1_000),
         started,
+        ..lock(ChangeKind::Join, 3)
     });
     (facts, intent)
 }

@@ -200,8 +200,7 @@ fn everything_waits_for_an_unfinished_bootstrap() {
         ..intent(1)
     };
     let mut facts = healthy(1);
-    let founder = node_mut(&mut facts, "n1");
-    let marks = markers_mut(founder);
+    let marks = markers_mut(node_mut(&mut facts, "n1"));
     (marks.finished, marks.founded, marks.authority) = (false, true, true);
     let finish = [SideStep::Finish { node: name("n1") }];
     assert_eq!(
@@ -218,11 +217,8 @@ fn everything_waits_for_an_unfinished_bootstrap() {
     assert_eq!(controller_steps(&facts, &replaced, NOW), finish);
 
     facts.change = Some(Change {
-        kind: ChangeKind::Join,
-        node: name("n2"),
-        peer_url: peer_url(2),
-        since: NOW,
         started: true,
+        ..lock(ChangeKind::Join, 2)
     });
     facts.troubles.push(Trouble {
         permanent: true,

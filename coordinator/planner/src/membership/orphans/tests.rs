@@ -284,11 +284,9 @@ fn a_stale_learner_that_cannot_be_removed_releases_the_lock() {
 fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
     let mut facts = with(3, learner(4, true));
     facts.change = Some(Change {
-        kind: ChangeKind::Join,
-        node: name("n4"),
-        peer_url: peer_url(4),
         since: Time(0),
         started: true,
+        ..lock(ChangeKind::Join, 4)
     });
     for (retry_ms, proceeds) in [(1, false), (0, true)] {
         facts.troubles = vec![Trouble {

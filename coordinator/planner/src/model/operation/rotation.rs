@@ -12,6 +12,7 @@ const ROLLBACK_SOAK_MS: u64 = 5_000;
 pub struct Rotation {
     pub target: Address,
     /// The old address, which is dropped at the end.
+    #[serde(rename = "other")]
     pub other: Option<Address>,
     pub stage: Stage,
     /// Additional names that are dropped at the end.
@@ -21,10 +22,12 @@ pub struct Rotation {
     /// The operator has chosen not to wait for unreachable nodes.
     pub without_absent: bool,
     /// The operator has chosen to skip the rest of the soak.
+    #[serde(rename = "hurry")]
     pub hurry: bool,
     pub rolling_back: bool,
     /// Whether the target, and the old address, is an external load balancer.
     pub external: bool,
+    #[serde(rename = "other_external")]
     pub other_external: bool,
 }
 

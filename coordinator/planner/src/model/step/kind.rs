@@ -17,6 +17,7 @@ pub enum StepKind {
     Preflight,
     Install,
     ConfigureBalancer,
+    #[serde(rename = "CreateAuthority")]
     CreateAuthority,
     Prepare,
     Finish,
@@ -25,19 +26,24 @@ pub enum StepKind {
     ConfigureNode,
     DeleteNode,
     Reset,
+    #[serde(rename = "Found")]
     Found,
     AddMember,
     StartMember,
     PromoteMember,
     RemoveMember,
+    #[serde(rename = "SetNames")]
     SetNames,
     Probe,
+    #[serde(rename = "SetObjects")]
     SetObjects,
+    #[serde(rename = "SetCarriers")]
     SetCarriers,
     RestartProxies,
     Renew,
     ApproveServing,
     Drain,
+    #[serde(rename = "HandOver")]
     HandOver,
     StopServing,
     TaintNode,

@@ -17,6 +17,7 @@ pub enum Phase {
     Stop,
     Stopped,
     Start,
+    #[serde(rename = "leave")]
     Leave,
     Drill,
     Ready,

@@ -168,9 +168,7 @@ fn a_single_voter_is_never_taken_down() {
 #[test]
 fn the_leader_is_taken_down_and_a_follower_measures() {
     let (mut facts, intent) = cluster();
-    for n in 0..3 {
-        health_mut(&mut facts, n).leader = 2;
-    }
+    set_leader(&mut facts, 2);
     let leader = hardest(&facts, &intent);
     assert_eq!(leader, Some(name("n2")));
     assert_eq!(observer(&facts, &intent, leader.as_ref()), Some(name("n1")));

@@ -128,11 +128,9 @@ fn a_join_completes_when_its_node_is_being_removed() {
     node_mut(&mut facts, "n3").connected = false;
     members_mut(&mut facts)[2].health = Observed::Unknown;
     facts.change = Some(Change {
-        kind: ChangeKind::Join,
-        node: name("n3"),
-        peer_url: peer_url(3),
         since: Time(0),
         started: true,
+        ..lock(ChangeKind::Join, 3)
     });
     let membership = |facts: &Facts, desired: &Intent| round::next(facts, desired, NOW).membership;
     assert_eq!(

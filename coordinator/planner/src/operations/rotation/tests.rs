@@ -20,6 +20,15 @@ fn address(host: &str) -> Address {
     crate::testing::address(host, 6443)
 }
 
+fn endpoint_mut<'a>(facts: &'a mut Facts, node: &str) -> &'a mut EndpointFacts {
+    known_mut(&mut node_mut(facts, node).endpoint)
+}
+
+fn add_new_name(facts: &mut Facts, node: &str) {
+    let serving = endpoint_mut(facts, node).serving.as_mut().unwrap();
+    serving.names.insert("lb".into());
+}
+
 fn rotation_mut(intent: &mut Intent) -> &mut Rotation {
     let Some(ActiveOperation::Rotation(rotation)) = &mut intent.operation else {
         panic!("no rotation is active");
@@ -141,13 +150,7 @@ fn a_rollback_undoes_a_step_that_was_running() {
     facts.running = vec![running("n1", StepKind::SetNames)].into();
     assert_eq!(next(&facts, &intent, NOW).advance, None);
     facts.running.clear();
-    let node = node_mut(&mut facts, "n1");
-    known_mut(&mut node.endpoint)
-        .serving
-        .as_mut()
-        .unwrap()
-        .names
-        .insert("lb".into());
+    add_new_name(&mut facts, "n1");
     assert_eq!(
         next(&facts, &intent, NOW).steps,
         vec![SideStep::SetNames { node: name("n1") }]
@@ -170,13 +173,7 @@ fn unknown_facts_block_the_rotation() {
     intent.endpoint.address = address("lb");
     intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
     for n in 1..=3 {
-        let node = node_mut(&mut facts, &format!("n{n}"));
-        known_mut(&mut node.endpoint)
-            .serving
-            .as_mut()
-            .unwrap()
-            .names
-            .insert("lb".into());
+        add_new_name(&mut facts, &format!("n{n}"));
     }
     facts.objects = Observed::Unknown;
     let decision = next(&facts, &intent, NOW);
@@ -189,8 +186,7 @@ fn unknown_facts_block_the_rotation() {
 #[test]
 fn a_missing_handshake_is_awaited_unless_the_api_server_is_down() {
     let (mut facts, intent) = cluster(0);
-    let node = node_mut(&mut facts, "n1");
-    known_mut(&mut node.endpoint).serving = None;
+    endpoint_mut(&mut facts, "n1").serving = None;
     let decision = next(&facts, &intent, NOW);
     assert!(
         decision
@@ -229,6 +225,17 @@ fn soaking() -> (Facts, Intent) {
     (facts, intent)
 }
 
+/// A rotation in the switch stage, with only kube-proxy left to update.
+fn switching() -> (Facts, Intent) {
+    let (mut facts, mut intent) = soaking();
+    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
+    known_mut(&mut facts.objects)
+        .proxies
+        .values_mut()
+        .for_each(String::clear);
+    (facts, intent)
+}
+
 #[test]
 fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let (facts, intent) = soaking();
@@ -264,8 +271,7 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
 #[test]
 fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
     let (mut facts, intent) = soaking();
-    let node = node_mut(&mut facts, "n5");
-    known_mut(&mut node.endpoint).carriers[0].value = "10.0.0.10:6443".into();
+    endpoint_mut(&mut facts, "n5").carriers[0].value = "10.0.0.10:6443".into();
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
@@ -276,12 +282,7 @@ fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
 /// One step changes a worker's kubeconfig and then restarts its kubelet.
 #[test]
 fn kube_proxy_waits_for_the_last_kubelet() {
-    let (mut facts, mut intent) = soaking();
-    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
-    known_mut(&mut facts.objects)
-        .proxies
-        .values_mut()
-        .for_each(String::clear);
+    let (mut facts, intent) = switching();
     facts.running = vec![running("n5", StepKind::SetCarriers)].into();
     assert_eq!(kinds(&next(&facts, &intent, NOW).steps), []);
     facts.running.clear();

@@ -83,7 +83,7 @@ fn each_rule_applies() {
             "no control plane can run the check",
             |f| f.nodes.values_mut().for_each(|it| it.connected = false),
             None,
-            "nobody",
+            "no runner",
         ),
     ];
     for (what, change, answer, expected) in rows {
@@ -108,7 +108,7 @@ fn each_rule_applies() {
                         return step.is_none().then(|| "asked".to_owned());
                     }
                     assert_eq!(wait, &WaitingOn::NoHealthyMember);
-                    Some("nobody".to_owned())
+                    Some("no runner".to_owned())
                 });
                 let waits: Vec<String> = waits.collect();
                 step.into_iter().chain(waits).collect::<Vec<_>>().join(" ")

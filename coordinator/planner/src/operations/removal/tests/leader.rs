@@ -8,9 +8,7 @@ fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
     for distribution in [Distribution::Etcd, Distribution::Kubeadm] {
         let (mut facts, mut desired) = cluster(distribution, &["n1", "n2"]);
         removal_mut(&mut desired).drained = true;
-        for member in members_mut(&mut facts) {
-            known_mut(&mut member.health).leader = 3;
-        }
+        set_leader(&mut facts, 3);
         known_mut(&mut members_mut(&mut facts)[1].health).applied += 1;
         let expected: Vec<SideStep> = ["n1", "n2", "n3"]
             .map(|node| SideStep::HandOver {
@@ -32,9 +30,7 @@ fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
         assert_eq!(steps(&facts, &desired), []);
         facts.troubles.clear();
         // The old leader reports that the leadership has moved.
-        for member in members_mut(&mut facts) {
-            known_mut(&mut member.health).leader = 1;
-        }
+        set_leader(&mut facts, 1);
         assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     }
 }

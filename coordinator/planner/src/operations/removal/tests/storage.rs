@@ -12,9 +12,7 @@ fn next_action(facts: &Facts, desired: &Intent) -> (Vec<StepKind>, bool) {
 fn the_check_precedes_the_leadership_transfer_and_the_member_removal() {
     let (mut leads, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
     removal_mut(&mut desired).drained = true;
-    for member in members_mut(&mut leads) {
-        known_mut(&mut member.health).leader = 3;
-    }
+    set_leader(&mut leads, 3);
     let (mut down, mut stopped) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
     (
         removal_mut(&mut stopped).drained,

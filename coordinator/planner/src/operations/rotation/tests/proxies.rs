@@ -25,17 +25,6 @@ fn a_proxy_that_uses_the_old_address_is_restarted() {
     assert_eq!(steps.filter(|it| **it == restarted).count(), 1);
 }
 
-/// A rotation in the switch stage, with only kube-proxy left to update.
-fn switching() -> (Facts, Intent) {
-    let (mut facts, mut intent) = soaking();
-    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
-    known_mut(&mut facts.objects)
-        .proxies
-        .values_mut()
-        .for_each(String::clear);
-    (facts, intent)
-}
-
 #[test]
 fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
     let alone = &[StepKind::SetCarriers][..];
