@@ -8,7 +8,7 @@ use crate::model::{
     Distribution, Facts, Intent, Member, MemberList, NodeIntent, NodeName, Observed,
 };
 
-/// Whether this member answers clients; none if that is not known.
+/// Whether this control plane answers clients, or `None` if that is unknown.
 pub fn serves(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
     let member = facts.member(&node.peer_url)?;
     match intent.distribution {
@@ -22,7 +22,13 @@ pub fn is_usable(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     facts.node(&node.name).connected && serves(facts, intent, node) == Some(true)
 }
 
-/// A member through which the API can be used now.
+/// Whether this load balancer runs and has a healthy backend.
+pub fn forwards(facts: &Facts, node: &NodeIntent) -> bool {
+    let balancer = facts.node(&node.name).balancer.known();
+    balancer.is_some_and(|it| it.running && !it.up.is_empty())
+}
+
+/// A control plane that can run API calls. One that is being removed is the last resort.
 pub fn api_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     api_member_where(facts, intent, |name| !intent.is_leaving(name))
         .or_else(|| api_member_where(facts, intent, |_| true))
@@ -34,7 +40,7 @@ pub fn api_member_where(
     intent: &Intent,
     eligible: impl Fn(&NodeName) -> bool,
 ) -> Option<NodeName> {
-    // Its API server may be ready, and lets no administrator in yet.
+    // The bootstrap node's API server may be ready before it authorizes administrators.
     if unfinished_bootstrap(facts, intent).is_some() {
         return None;
     }
@@ -44,20 +50,21 @@ pub fn api_member_where(
     Some(node.name.clone())
 }
 
-/// The agent of a healthy voter, the leader's first: its view is the newest. One that leaves is asked only where there is no other.
+/// A healthy voter with a connected agent. The leader is preferred, because its view is the most recent. A node that is being removed is
+/// the last resort.
 pub fn etcd_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     healthy_member(facts, |name| !intent.is_leaving(name))
         .or_else(|| healthy_member(facts, |_| true))
 }
 
-fn healthy_member(facts: &Facts, may: impl Fn(&NodeName) -> bool) -> Option<NodeName> {
+fn healthy_member(facts: &Facts, eligible: impl Fn(&NodeName) -> bool) -> Option<NodeName> {
     let candidates: Vec<(&Member, NodeName)> = facts
         .members()
         .iter()
         .filter(|member| member.is_healthy())
         .filter_map(|member| {
             let name = NodeName(member.name.clone()?);
-            (facts.node(&name).connected && may(&name)).then_some((member, name))
+            (facts.node(&name).connected && eligible(&name)).then_some((member, name))
         })
         .collect();
     let leader = candidates
@@ -66,8 +73,8 @@ fn healthy_member(facts: &Facts, may: impl Fn(&NodeName) -> bool) -> Option<Node
     leader.or(candidates.first()).map(|(_, name)| name.clone())
 }
 
-/// The only voter, while Kubernetes' first objects may be missing: nobody else would make them. Until then others may learn, and
-/// get no vote.
+/// The only voter, if it has yet to create Kubernetes' initial objects, which no other node would create. Until then others may join as
+/// learners but are not promoted.
 pub fn unfinished_bootstrap(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let mut voters = facts.members().iter().filter(|it| !it.learner);
     let (Distribution::Kubeadm, Some(only), None) =
@@ -76,19 +83,17 @@ pub fn unfinished_bootstrap(facts: &Facts, intent: &Intent) -> Option<NodeName> 
         return None;
     };
     let name = &intent.by_peer_url(&only.peer_url)?.name;
-    let finished = facts.node(name).marks.known().is_some_and(|it| it.finished);
+    let finished = facts.node(name).is_marked(|it| it.finished);
     (!finished).then(|| name.clone())
 }
 
 pub fn installed(facts: &Facts, node: &NodeIntent) -> bool {
-    let known = facts.node(&node.name);
-    known
-        .marks
-        .known()
-        .is_some_and(|m| m.install == node.wants.install)
+    facts
+        .node(&node.name)
+        .is_marked(|m| m.install == node.wants.install)
 }
 
-/// Whether the node is part of the cluster already; such a node is neither examined nor installed anew.
+/// Whether the node is part of the cluster. Such a node gets no more preflight checks and is not reinstalled.
 pub fn joined(facts: &Facts, node: &NodeIntent) -> bool {
     let known = facts.node(&node.name);
     let Some(marks) = known.marks.known() else {
@@ -107,21 +112,21 @@ pub fn joined(facts: &Facts, node: &NodeIntent) -> bool {
     (!node.member || as_member) && (!node.worker || as_worker) && (!node.balancer || as_balancer)
 }
 
-/// Whether nobody can connect to this member any more, as its certificates have ended. Two have to say so: the ends by our clock, which
-/// may be wrong, and the member's own agent, which gets no answer.
+/// Whether this control plane is unusable because its certificates have expired. The coordinator's clock may be wrong, so the node must
+/// also fail to serve.
 pub fn has_expired_certificates(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
     facts.node(&node.name).ended.is(&true) && serves(facts, intent, node) != Some(true)
 }
 
-/// The machine that leaves, as far as it matters to its removal.
+/// The state of a node that is being removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// Part of the cluster, and its agent answers.
+    /// Its agent is connected, and it holds a part of the cluster.
     Here,
-    /// Its agent answers, and nothing of the cluster is on it: it was reset, or is another machine.
+    /// Its agent is connected, and it holds nothing of the cluster: it was reset, or is a new machine.
     Clean,
     Away,
-    /// Its agent answers, but what is on it was not told yet.
+    /// Its agent is connected but has not reported yet.
     Unknown,
 }
 
@@ -134,9 +139,9 @@ pub fn presence(facts: &Facts, node: &NodeIntent) -> Presence {
         return Presence::Unknown;
     };
     let of_cluster = marks.authority || marks.founded || marks.prepared || marks.finished;
-    let balances = node.balancer && known.balancer.known().is_some_and(|it| it.running);
+    let runs_balancer = node.balancer && known.balancer.known().is_some_and(|it| it.running);
     match known.etcd_running {
-        _ if of_cluster || marks.worker || balances => Presence::Here,
+        _ if of_cluster || marks.worker || runs_balancer => Presence::Here,
         Observed::Known(true) => Presence::Here,
         Observed::Known(false) => Presence::Clean,
         Observed::Unknown => Presence::Unknown,

@@ -1,5 +1,4 @@
-//! Unrolls rounds on predicted facts: each step is assumed to succeed, and its effect is written into a copy. This is the plan that
-//! people are shown, made by the same rules that later act.
+//! Predicts a plan by running the real planner on a copy of the facts, assuming that every step succeeds.
 
 mod effects;
 
@@ -16,38 +15,38 @@ use effects::{apply_membership, apply_side};
 pub struct Stage {
     pub side: Vec<SideStep>,
     pub membership: Option<MembershipStep>,
-    /// Voters after this stage, if it changed them.
+    /// The number of voters after this stage, if it changes.
     pub voters: Option<usize>,
 }
 
-/// A plan of more stages than this would be a loop: every node passes through about ten.
-fn most_stages(intent: &Intent) -> usize {
+/// A longer plan would be a loop, since a node takes about ten stages.
+fn max_stages(intent: &Intent) -> usize {
     20 + 12 * intent.nodes.len()
 }
 
-/// The stages until the cluster is settled, or as far as it gets.
+/// The stages until the cluster is settled, or until no more progress is possible.
 pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     let (mut facts, mut intent) = (facts.clone(), intent.clone());
     let mut now = now;
     let mut stages = Vec::new();
-    stay_away(&mut facts);
-    for _ in 0..most_stages(&intent) {
-        // Whoever leaves is given the time it needs to be forgotten by its clients.
+    assume_unreachable(&mut facts);
+    for _ in 0..max_stages(&intent) {
+        // Assume that the connections to a removed node have ended.
         facts.out_since = intent.removal().map(|_| Time(0));
         let round = round::next(&facts, &intent, now);
         if round.outcome == Outcome::Settled {
             break;
         }
         if intent.removal().is_some() && round.operation.is_complete() {
-            depart(&mut facts, &mut intent);
+            complete_removal(&mut facts, &mut intent);
             continue;
         }
         let before = facts.voters();
-        let slot = facts.change.is_some();
+        let locked = facts.change.is_some();
         let step = apply_membership(&mut facts, round.membership, now);
         for side in &round.side {
             apply_side(&mut facts, &intent, side);
-            note(&mut intent, side);
+            record_removal_step(&mut intent, side);
         }
         now = now.plus(STABLE_FOR_MS + 1);
         for node in facts.nodes.values_mut().filter(|node| node.connected) {
@@ -55,8 +54,8 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
         }
         let after = facts.voters();
         let quiet = step.is_none() && round.side.is_empty();
-        if quiet && slot == facts.change.is_some() {
-            break; // waits for something that no step of ours brings about
+        if quiet && locked == facts.change.is_some() {
+            break; // no step can end this wait
         }
         if !quiet {
             let voters = (after != before).then_some(after);
@@ -70,37 +69,37 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     stages
 }
 
-/// Whoever is not here is foretold not to come: what waits for that would end the plan.
-fn stay_away(facts: &mut Facts) {
+/// Assumes that disconnected nodes stay unreachable. Waiting for them to reconnect would end the plan.
+fn assume_unreachable(facts: &mut Facts) {
     for node in facts.nodes.values_mut().filter(|node| !node.connected) {
         node.heard = Time(0);
     }
 }
 
-/// What the record would say of the node that leaves.
-fn note(intent: &mut Intent, step: &SideStep) {
-    let Some(ActiveOperation::Removal(leaving)) = &mut intent.operation else {
+/// Records a step of the removal, as the engine would.
+fn record_removal_step(intent: &mut Intent, step: &SideStep) {
+    let Some(ActiveOperation::Removal(removal)) = &mut intent.operation else {
         return;
     };
-    if &leaving.node != step.subject() {
+    if &removal.node != step.subject() {
         return;
     }
-    leaving.drained |= matches!(step, SideStep::Drain { .. });
-    leaving.reset |= matches!(step, SideStep::Reset { .. });
-    leaving.deleted |= matches!(step, SideStep::DeleteNode { .. });
+    removal.drained |= matches!(step, SideStep::Drain { .. });
+    removal.reset |= matches!(step, SideStep::Reset { .. });
+    removal.deleted |= matches!(step, SideStep::DeleteNode { .. });
 }
 
-/// It is gone; one of the same name would have to enrol first.
-fn depart(facts: &mut Facts, intent: &mut Intent) {
-    let Some(ActiveOperation::Removal(leaving)) = intent.operation.take() else {
+/// Completes the removal, as the engine would.
+fn complete_removal(facts: &mut Facts, intent: &mut Intent) {
+    let Some(ActiveOperation::Removal(removal)) = intent.operation.take() else {
         return;
     };
-    let connected = facts.node(&leaving.node).connected;
-    if leaving.successor.as_ref() != Some(&leaving.node) {
-        intent.nodes.retain(|node| node.name != leaving.node);
-        facts.nodes.remove(&leaving.node);
-    } else if leaving.reset || !connected {
-        // Foretold as if the machine came: that is what the operator waits for.
+    let connected = facts.node(&removal.node).connected;
+    if removal.successor.as_ref() != Some(&removal.node) {
+        intent.nodes.retain(|node| node.name != removal.node);
+        facts.nodes.remove(&removal.node);
+    } else if removal.reset || !connected {
+        // Assume that the replacement enrolls, since the operator is waiting for that.
         let machine = NodeFacts {
             enrolled: true,
             connected: true,
@@ -108,7 +107,7 @@ fn depart(facts: &mut Facts, intent: &mut Intent) {
             etcd_running: Observed::Known(false),
             ..NodeFacts::default()
         };
-        facts.nodes.insert(leaving.node, machine);
+        facts.nodes.insert(removal.node, machine);
     }
 }
 
@@ -117,7 +116,7 @@ pub fn effect(voters: usize) -> (usize, i64) {
     (quorum::quorum(voters), quorum::tolerance(voters, voters))
 }
 
-/// The stages of a rotation to its end, or as far as it gets without somebody who is away now. Load balancers are assumed to follow.
+/// The stages of a rotation, until it completes or has to wait for an unreachable node. Load balancers are assumed to keep up.
 pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
     let (mut facts, mut intent) = (facts.clone(), intent.clone());
     let mut stages = Vec::new();
@@ -126,17 +125,17 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
             (balancer.current, balancer.running) = (true, true);
         }
     }
-    stay_away(&mut facts);
-    for _ in 0..most_stages(&intent) {
+    assume_unreachable(&mut facts);
+    for _ in 0..max_stages(&intent) {
         let Some(rotation) = intent.rotation().cloned() else {
             break;
         };
         facts.quiet_since = Some(Time(0));
-        let turn = rotation::next(&facts, &intent, now);
-        for step in &turn.steps {
+        let decision = rotation::next(&facts, &intent, now);
+        for step in &decision.steps {
             apply_side(&mut facts, &intent, step);
         }
-        match (turn.advance, turn.steps.is_empty()) {
+        match (decision.advance, decision.steps.is_empty()) {
             (Some(Advance::To(stage)), _) => {
                 intent.endpoint.address = rotation.target.clone();
                 let rotation = Rotation { stage, ..rotation };
@@ -144,7 +143,7 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
             }
             (Some(Advance::Complete), _) | (None, true) => break,
             (None, false) => stages.push(Stage {
-                side: turn.steps,
+                side: decision.steps,
                 membership: None,
                 voters: None,
             }),

@@ -72,7 +72,7 @@ fn with_controllers(
     let Context { facts, intent, now } = cx;
     let mut steps = controllers::steps(cx, &decision.out_of_balancers);
     let membership = membership::with_request(cx, decision.membership.clone());
-    let mut membership = images::first(membership, &steps);
+    let mut membership = images::before_membership_change(membership, &steps);
     if let Membership::Begin(change, _) = &membership
         && let Some(wait) = operation.change_blocker(change.kind)
     {
@@ -96,9 +96,9 @@ fn convergence(
 ) -> Outcome {
     let fatal = || facts.troubles.iter().filter(|it| it.is_fatal());
     // A learner that cannot start is removed first, which takes seconds.
-    let rolls_back = |trouble: &Trouble| {
+    let rolls_back = |failure: &Trouble| {
         let holder = facts.change.as_ref().map(|it| &it.node);
-        trouble.kind == StepKind::StartMember && holder == Some(&trouble.subject)
+        failure.kind == StepKind::StartMember && holder == Some(&failure.subject)
     };
     if fatal().next().is_some() && !fatal().any(rolls_back) {
         let nodes: BTreeSet<&NodeName> = fatal().map(|it| &it.subject).collect();
@@ -109,11 +109,11 @@ fn convergence(
     if work.any(|kind| !kind.properties().background) {
         return Outcome::Working;
     }
-    // All others wait for it, whether it holds the slot or a learner does.
-    let founder =
+    // Every other node waits for the bootstrap node, whether that or a learner holds the lock.
+    let bootstrapping =
         bootstrap::lock_holder(facts).or_else(|| health::unfinished_bootstrap(facts, intent));
-    if let Some(founder) = founder.filter(|it| facts.failed(it).is_some()) {
-        return Outcome::Stuck(vec![founder]);
+    if let Some(node) = bootstrapping.filter(|it| facts.failed(it).is_some()) {
+        return Outcome::Stuck(vec![node]);
     }
     if facts.change.is_some() {
         return Outcome::Working;
@@ -131,7 +131,7 @@ fn convergence(
     let others_rest = progress
         .values()
         .all(|it| matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it));
-    // Also while it is not known whether all members serve, without which none begins to prove.
+    // This is also false while the probes cannot start, because a control plane is not known to serve.
     let proven = controllers::balancer::unproven(facts, intent)
         .next()
         .is_none();

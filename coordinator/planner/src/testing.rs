@@ -86,7 +86,7 @@ pub fn fresh_node() -> NodeFacts {
     NodeFacts {
         enrolled: true,
         connected: true,
-        // Away as soon as it is not connected any more.
+        // The node counts as unreachable as soon as a test disconnects it.
         heard: Time(0),
         met: true,
         marks: Observed::Known(Marks::default()),
@@ -95,8 +95,8 @@ pub fn fresh_node() -> NodeFacts {
     }
 }
 
-/// As every node looks to a coordinator that was restarted just now, until its agent comes.
-pub fn unheard_node() -> NodeFacts {
+/// A node whose agent has not yet reconnected to a coordinator that has just restarted.
+pub fn reconnecting_node() -> NodeFacts {
     NodeFacts {
         enrolled: true,
         heard: NOW,
@@ -129,7 +129,7 @@ pub fn member_node(founder: bool) -> NodeFacts {
     node
 }
 
-/// A cluster of n healthy voters n1..., stable for long.
+/// A cluster of healthy voters that has long been stable.
 pub fn healthy(voters: usize) -> Facts {
     let mut facts = Facts {
         founder: Some(name("n1")),
@@ -256,6 +256,12 @@ pub fn members_mut(facts: &mut Facts) -> &mut Vec<Member> {
 
 pub fn health_mut(facts: &mut Facts, index: usize) -> &mut MemberHealth {
     known_mut(&mut members_mut(facts)[index].health)
+}
+
+pub fn set_leader(facts: &mut Facts, id: u64) {
+    for member in members_mut(facts) {
+        known_mut(&mut member.health).leader = id;
+    }
 }
 
 pub fn kinds(steps: &[SideStep]) -> Vec<StepKind> {

@@ -1,39 +1,38 @@
-//! How many steps run side by side.
+//! Limits on how many steps run in parallel.
 
 use crate::model::{Facts, NodeName, SideStep, StepKind};
 use std::collections::BTreeMap;
 
-/// Orders for one agent at a time: some are about other nodes, a thousand of which may need one, and an agent takes a few dozen.
+/// An agent accepts a few dozen orders at a time, but a control plane may have to run one for each of a thousand nodes.
 pub const MAX_ORDERS_PER_NODE: usize = 16;
-/// Workers that join at the same time: each of them costs an API server some requests a second for as long as it starts.
+/// Each joining worker sends the API server several requests a second while it starts.
 pub const MAX_PARALLEL_JOINS: usize = 100;
-/// Or one in so many nodes, if that is more: control planes are sized for their cluster, and each wave of joins costs rounds that look at
-/// all of it.
+/// A large cluster joins in this many waves. Its control planes are sized for it, and each wave costs rounds that look at all nodes.
 const JOIN_WAVES: usize = 10;
-/// Nodes that install at the same time. They share the coordinator's link, and each has half an hour: 500 MB for each at 2.5 Gbit/s.
+/// Installations share the coordinator's link and time out after 30 minutes, which is enough for 500 MB each at 2.5 Gbit/s.
 pub const MAX_PARALLEL_INSTALLS: usize = 1_000;
 
-/// Those that there is room for now; the others come when these have ended.
+/// The steps that fit within the limits. The others are decided again in a later round.
 pub fn apply(facts: &Facts, steps: Vec<SideStep>) -> Vec<SideStep> {
-    let mut on: BTreeMap<&NodeName, usize> = BTreeMap::new();
+    let mut load_by_node: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for run in &facts.running {
-        *on.entry(&run.on).or_default() += 1;
+        *load_by_node.entry(&run.on).or_default() += 1;
     }
     let joins = MAX_PARALLEL_JOINS.max(facts.nodes.len() / JOIN_WAVES);
     let limits = [
         (StepKind::JoinWorker, joins),
         (StepKind::Install, MAX_PARALLEL_INSTALLS),
     ];
-    let mut places = limits.map(|(kind, most)| {
+    let mut capacity = limits.map(|(kind, limit)| {
         let running = facts.running.iter().filter(|run| run.kind == kind);
-        (kind, running.count()..most)
+        (kind, running.count()..limit)
     });
     let mut taken = Vec::new();
     for step in &steps {
-        let there = on.entry(step.nodes().0).or_default();
-        let limited = places.iter_mut().find(|(kind, _)| *kind == step.kind());
-        if *there < MAX_ORDERS_PER_NODE && limited.is_none_or(|(_, free)| free.next().is_some()) {
-            *there += 1;
+        let load = load_by_node.entry(step.nodes().0).or_default();
+        let limited = capacity.iter_mut().find(|(kind, _)| *kind == step.kind());
+        if *load < MAX_ORDERS_PER_NODE && limited.is_none_or(|(_, free)| free.next().is_some()) {
+            *load += 1;
             taken.push(step.clone());
         }
     }

@@ -12,65 +12,69 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
     let Some(via) = api_member(facts, intent) else {
         return steps;
     };
-    // Its mark may be on a member whose report is on its way: a step that is done would be done again.
+    // Wait for every connected control plane's markers. Otherwise a completed step could be repeated.
     if intent.members().any(|node| {
         let known = facts.node(&node.name);
         known.connected && known.marks.known().is_none()
     }) {
         return steps;
     }
-    let asked = facts
+    let pending = facts
         .objects
         .known()
         .is_some_and(|it| !it.serving_requests.is_empty());
-    if asked {
+    if pending {
         steps.push(SideStep::ApproveServing { via: via.clone() });
     }
     if uploads_config(facts, intent, &via) {
         steps.push(SideStep::UploadConfig { via: via.clone() });
     } else if let Some(wanted) = &intent.manifests
-        && !marked(facts, |marks| &marks.manifests == wanted)
+        && !facts
+            .nodes
+            .values()
+            .any(|it| it.is_marked(|marks| &marks.manifests == wanted))
         && !images::are_pending(facts, intent)
     {
         steps.push(SideStep::ApplyManifests { via: via.clone() });
     }
-    // Control planes have these marks, of all nodes; to ask every node about every other would take its time.
-    let tell = facts.nodes.iter().filter_map(|(name, node)| {
+    // Only control planes hold these markers. Collect them once, to avoid a pass over all nodes for each node.
+    let markers = facts.nodes.iter().filter_map(|(name, node)| {
         let marks = node.marks.known()?;
         (!marks.configured.is_empty()).then_some((name, marks))
     });
-    let tell: Vec<(&NodeName, &Marks)> = tell.collect();
+    let markers: Vec<(&NodeName, &Marks)> = markers.collect();
     for node in &intent.nodes {
         let leaves = intent.is_leaving(&node.name);
         if leaves || !joined(facts, node) || !node.runs_workloads() {
             continue;
         }
-        steps.extend(configures(facts, intent, node, &tell, &via));
+        steps.extend(configure_node(facts, intent, node, &markers, &via));
     }
     steps
 }
 
-/// Also through every member that remembers something older: that would pass for done, should it be wanted again.
-fn configures(
+/// The step also runs on every control plane with an outdated marker, which would otherwise count as done if that value were desired
+/// again.
+fn configure_node(
     facts: &Facts,
     intent: &Intent,
     node: &NodeIntent,
-    tell: &[(&NodeName, &Marks)],
+    markers: &[(&NodeName, &Marks)],
     via: &NodeName,
 ) -> Option<SideStep> {
     let wanted = node.wants.configure.as_ref();
-    let said = || {
-        let said = tell
+    let recorded = || {
+        let recorded = markers
             .iter()
             .map(|(on, marks)| (*on, marks.configured.get(&node.name)));
-        said.filter_map(|(on, digest)| Some((on, digest.filter(|it| !it.0.is_empty())?)))
+        recorded.filter_map(|(on, digest)| Some((on, digest.filter(|it| !it.0.is_empty())?)))
     };
-    let can = |on: &NodeName| {
+    let serving = |on: &NodeName| {
         let member = intent.node(on);
         member.is_some_and(|it| serves(facts, intent, it) == Some(true))
     };
-    let outdated = said().find(|(on, digest)| Some(*digest) != wanted && can(on));
-    let done = wanted.is_none() || said().any(|(_, digest)| Some(digest) == wanted);
+    let outdated = recorded().find(|(on, digest)| Some(*digest) != wanted && serving(on));
+    let done = wanted.is_none() || recorded().any(|(_, digest)| Some(digest) == wanted);
     let via = match outdated {
         Some((on, _)) => on,
         None if done => return None,
@@ -82,18 +86,12 @@ fn configures(
     })
 }
 
-fn marked(facts: &Facts, holds: impl Fn(&Marks) -> bool) -> bool {
-    facts
-        .nodes
-        .values()
-        .any(|node| node.marks.known().is_some_and(&holds))
-}
-
 /// Whether kubeadm's ConfigMaps are updated now: only ahead of a join or an add-on, which may depend on them.
 pub fn uploads_config(facts: &Facts, intent: &Intent, via: &NodeName) -> bool {
     let joins = |node: &NodeIntent| {
-        let marks = facts.node(&node.name).marks.known();
-        marks.is_some_and(|it| !it.finished && !it.worker)
+        facts
+            .node(&node.name)
+            .is_marked(|it| !it.finished && !it.worker)
             && node.runs_workloads()
             && !intent.is_leaving(&node.name)
     };

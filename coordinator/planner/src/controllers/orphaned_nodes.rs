@@ -8,13 +8,13 @@ use crate::health;
 use crate::membership::orphans::Fate;
 use crate::model::{Distribution, Facts, Intent, NodeName, SideStep, Skill, StepKind, Time};
 
-/// Node objects of no node of the file.
+/// The orphaned Node objects, and what happens to each.
 pub fn objects<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a NodeName, Fate)> {
-    let strangers = facts
+    let orphans = facts
         .strangers
         .iter()
         .filter(|(name, _)| intent.node(name).is_none());
-    strangers
+    orphans
         .map(|(name, object)| match object.ready || object.reported {
             true => (name, Fate::Shown),
             false => (name, Fate::after(object.seen_since, intent, now)),
@@ -22,21 +22,21 @@ pub fn objects<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Nod
         .collect()
 }
 
-/// Deletions of Node objects that are due, and of those that a dead join has left.
+/// Deletes the orphaned Node objects that are due, and those left by a failed join.
 pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     let due = objects(facts, intent, now)
         .into_iter()
         .filter(|(_, fate)| fate.is_due());
-    let may = |name: &NodeName| {
+    let startable = |name: &NodeName| {
         !facts.is_running(StepKind::DeleteNode, name)
             && facts.backoff(StepKind::DeleteNode, name, now).is_none()
     };
-    // Up to 1.32 a joiner's kubelet calls the endpoint, and has registered before its etcd is added.
-    let given_up = |name: &&NodeName| facts.trouble(StepKind::AddMember, name).is_some();
+    // Up to Kubernetes 1.32 a joiner's kubelet uses the endpoint, and so registers before its etcd member is added.
+    let failed_join = |name: &&NodeName| facts.trouble(StepKind::AddMember, name).is_some();
     let names: Vec<&NodeName> = due
         .map(|(name, _)| name)
-        .chain(facts.dirty_objects.iter().filter(given_up))
-        .filter(|name| may(name))
+        .chain(facts.dirty_objects.iter().filter(failed_join))
+        .filter(|name| startable(name))
         .take(MAX_ORDERS_PER_NODE)
         .collect();
     if names.is_empty() || intent.distribution == Distribution::Etcd {

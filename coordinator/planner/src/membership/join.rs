@@ -1,9 +1,10 @@
-//! A member joins the cluster: first as a learner, which counts for no quorum and can be taken back at any time, then with a vote.
+//! Joins a control plane to etcd. It is added as a learner, which does not count for the quorum and can be removed at any time, and is
+//! then promoted.
 //!
 //! ```text
-//!   safe? ──> Begin(Join) ─> Add ─> Start ─> Promote ─> Complete      (slot given back)
-//!                              │ the joiner dies or fails for good
-//!                              └──────> Remove ─> Abandon ─> node is reset, may be tried again
+//!   safe? ──> Begin(Join) ─> Add ─> Start ─> Promote ─> Complete      (the lock is released)
+//!                              │ the joiner dies or fails permanently
+//!                              └──────> Remove ─> Abandon ─> the node is reset and may try again
 //! ```
 
 use super::removal::awaited_replacement;
@@ -14,16 +15,16 @@ use crate::model::{
 use crate::{health, safety};
 use std::fmt;
 
-/// Silence after which a joiner that holds the slot counts as dead: reports come twice a second while work is under way, an
-/// agent that was restarted is back within 2 s, and a dead joiner's learner is to be gone within 15 s.
+/// A joiner that is silent for this long counts as dead. Reports arrive twice a second during an operation, a restarted agent is back
+/// within 2 s, and a dead joiner's learner should be gone within 15 s.
 pub const JOINER_SILENT_MS: u64 = 8_000;
-/// A joiner whose etcd was started and does not run for this long will not run by itself: systemd starts it again every second.
+/// A joiner's etcd that stays down for this long will not recover, since systemd restarts it every second.
 pub const JOINER_DOWN_MS: u64 = 30_000;
 
-/// A learner answers nobody before it has the whole database. The largest that etcd recommends, 8 GiB, comes in that time at 5 MB/s.
+/// A learner answers no request until it has the whole database. This allows for 8 GiB, the most that etcd recommends, at 5 MB/s.
 pub const JOINER_SYNC_MS: u64 = 30 * 60 * 1_000;
 
-/// The first node that is ready to join does; the others of the file don't hold it up.
+/// Begins the join of the first node that is ready. Nodes that are not ready do not delay it.
 pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Membership {
     let candidates: Vec<&NodeIntent> = intent
         .members()
@@ -48,9 +49,9 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Membership {
             reasons.extend(not_ready);
             continue;
         }
-        let against = safety::addition_blockers(facts, node, now);
-        if !against.is_empty() {
-            return Membership::Wait(against);
+        let blockers = safety::addition_blockers(facts, node, now);
+        if !blockers.is_empty() {
+            return Membership::Wait(blockers);
         }
         let Some(via) = health::etcd_member(facts, intent) else {
             return Membership::Wait(vec![WaitingOn::NoHealthyMember]);
@@ -70,10 +71,7 @@ fn not_ready(facts: &Facts, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
     if !known.connected {
         return vec![WaitingOn::Offline(node.name.clone())];
     }
-    let prepared = known
-        .marks
-        .known()
-        .is_some_and(|m| m.prepared && !m.outdated);
+    let prepared = known.is_marked(|m| m.prepared && !m.outdated);
     if !prepared || facts.dirty.contains(&node.name) || facts.busy(&node.name) {
         return vec![WaitingOn::NotPrepared(node.name.clone())];
     }
@@ -111,8 +109,8 @@ fn resume_adding(
     if let Some(wait) = facts.backoff(StepKind::AddMember, &change.node, now) {
         return Membership::Wait(vec![wait]);
     }
-    // The cluster may have changed since: the rules are asked again before each try. What is against it now may need the slot to go
-    // away, as somebody else's learner does.
+    // Check the rules before each attempt, since the cluster may have changed. Release the lock if they fail: removing the blocker, such
+    // as a foreign learner, may need it.
     if !safety::addition_blockers(facts, node, now).is_empty() {
         return Membership::Release(change.node.clone());
     }
@@ -134,9 +132,9 @@ fn resume_with_learner(
         return Membership::Wait(vec![WaitingOn::NoHealthyMember]);
     };
     if dead {
-        // For as long as it takes, as nobody else can join before; with pauses.
-        let trouble = facts.trouble(StepKind::RemoveMember, &change.node);
-        if trouble.is_some_and(|it| it.retry_at > now) {
+        // Retry with backoff but without a limit, because no other node can join until the learner is gone.
+        let failure = facts.trouble(StepKind::RemoveMember, &change.node);
+        if failure.is_some_and(|it| it.retry_at > now) {
             let wait = facts.backoff(StepKind::RemoveMember, &change.node, now);
             return Membership::Wait(wait.into_iter().collect());
         }
@@ -153,8 +151,8 @@ fn resume_with_learner(
             }),
         };
     }
-    if let Some(founder) = health::unfinished_bootstrap(facts, intent) {
-        return Membership::Wait(vec![WaitingOn::ApiNotReady(founder)]);
+    if let Some(bootstrapping) = health::unfinished_bootstrap(facts, intent) {
+        return Membership::Wait(vec![WaitingOn::ApiNotReady(bootstrapping)]);
     }
     match facts.backoff(StepKind::PromoteMember, &node, now) {
         Some(wait) => Membership::Wait(vec![wait]),
@@ -167,12 +165,12 @@ fn resume_with_learner(
     }
 }
 
-/// A join that nobody has on record, of a node that we have prepared and that runs.
+/// Adopts a join that is not on record, if its node was prepared for this cluster and runs etcd.
 pub fn adopt(facts: &Facts, intent: &Intent, learner: &Member, now: Time) -> Option<Membership> {
     let node = intent.by_peer_url(&learner.peer_url)?;
     let known = facts.node(&node.name);
     let runs = known.connected && known.etcd_running.is(&true);
-    let prepared = known.marks.known().is_some_and(|it| it.prepared);
+    let prepared = known.is_marked(|it| it.prepared);
     let held = facts.busy(&node.name) || facts.dirty.contains(&node.name);
     if !runs || !prepared || held || facts.failed(&node.name).is_some() {
         return None;
@@ -188,7 +186,7 @@ pub fn adopt(facts: &Facts, intent: &Intent, learner: &Member, now: Time) -> Opt
     Some(Membership::Begin(change, step))
 }
 
-/// A joiner that votes is not removed with its join, whatever became of it: removing voters is an operator's order, and a change of its own.
+/// A promoted joiner is never rolled back. Removing a voter is a separate change that the operator must request.
 fn resume_with_voter(intent: &Intent, change: &Change, member: &Member) -> Membership {
     if member.is_healthy() || intent.is_leaving(&change.node) {
         return Membership::Complete(change.node.clone());
@@ -216,7 +214,7 @@ impl fmt::Display for Failure {
         match self {
             Failure::Step(error) => f.write_str(error),
             Failure::NotInFile => f.write_str("it is no longer in the cluster file"),
-            Failure::Silent => f.write_str("it fell silent while it joined"),
+            Failure::Silent => f.write_str("it stopped reporting during its join"),
             Failure::EtcdDown => {
                 let seconds = JOINER_DOWN_MS / 1_000;
                 write!(f, "its etcd was started but has not run for {seconds} s")
@@ -239,27 +237,27 @@ pub fn failure(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Op
         StepKind::StartMember,
         StepKind::PromoteMember,
     ];
-    let mut troubles = steps
+    let mut failures = steps
         .iter()
         .filter_map(|it| facts.trouble(*it, &change.node));
-    if let Some(trouble) = troubles.find(|it| it.given_up()) {
-        return Some(Failure::Step(trouble.last_error.clone()));
+    if let Some(failure) = failures.find(|it| it.given_up()) {
+        return Some(Failure::Step(failure.last_error.clone()));
     }
     let known = facts.node(&change.node);
     let member = facts.member(&change.peer_url);
     let ran = change.started || member.is_some_and(Member::started);
     let down = known.etcd_down_since.map(|since| now.since(since));
-    let receives = ran && down.is_none() && known.etcd_running.is(&false);
+    let syncing = ran && down.is_none() && known.etcd_running.is(&false);
     if intent.node(&change.node).is_none() {
         Some(Failure::NotInFile)
     } else if known.is_silent(JOINER_SILENT_MS, now) {
         Some(Failure::Silent)
     } else if ran && down.is_some_and(|ms| ms >= JOINER_DOWN_MS) {
         Some(Failure::EtcdDown)
-    } else if receives && now.since(change.since) >= JOINER_SYNC_MS {
+    } else if syncing && now.since(change.since) >= JOINER_SYNC_MS {
         Some(Failure::NeverCaughtUp)
     } else {
-        let outdated = known.marks.known().is_some_and(|it| it.outdated);
+        let outdated = known.is_marked(|it| it.outdated);
         outdated.then_some(Failure::Outdated)
     }
 }

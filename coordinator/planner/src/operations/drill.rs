@@ -1,12 +1,11 @@
-//! A drill: one part of the cluster is taken down for a bounded time, on the operator's word, while another node measures what clients
-//! notice of it.
+//! A drill takes one part of the cluster down for a bounded time, while another node measures the effect on clients.
 //!
 //! ```text
-//!   all is well ─> a member writes through the endpoint ─> it is answered ─> the part goes down and comes back ─> is everything there?
+//!   all healthy ─> the observer writes through the endpoint ─> the part goes down and comes back ─> the writes are verified
 //! ```
 //!
-//! Whatever speaks against it is looked at once more in the moment before the part goes down. Meanwhile nobody joins, leaves, is renewed
-//! or taken for dead. What brings the part back is on its own node: nothing here has to live for that.
+//! The preconditions are checked again just before the part goes down. The part's own node restores it, so that does not depend on the
+//! coordinator.
 
 #[cfg(test)]
 mod tests;
@@ -19,9 +18,9 @@ use crate::model::{
 };
 use crate::safety::{self, quorum, storage};
 
-/// From the word until something is at work. A member that is shaken for a moment is well again by then; later the operator would have
-/// gone on to something else.
-pub const START_DEADLINE_MS: u64 = 30_000;
+/// How long a drill may wait to start. A member recovers from a brief disturbance within this time, and a later start would surprise the
+/// operator.
+const START_DEADLINE_MS: u64 = 30_000;
 
 impl Operation for Drill {
     fn next(&self, cx: Context<'_>) -> Decision {
@@ -83,35 +82,35 @@ fn if_safe(cx: Context<'_>, drill: &Drill, step: SideStep) -> Decision {
         .unwrap_or_else(|| Decision::run([step]))
 }
 
-/// Everything that speaks against it now. Empty: safe. It is only an exercise: all members have to be well before one of them goes down.
+/// Every reason not to run the drill now. A drill is optional, so it requires all members to be healthy.
 pub fn against(facts: &Facts, intent: &Intent, drill: &Drill) -> Vec<WaitingOn> {
     let Some(node) = intent.node(&drill.node) else {
         return vec![WaitingOn::NodeLost(drill.node.clone())];
     };
-    let mut against = Vec::new();
+    let mut blockers = Vec::new();
     for name in [&drill.node, &drill.observer] {
         if !facts.node(name).connected {
-            against.push(WaitingOn::Offline(name.clone()));
+            blockers.push(WaitingOn::Offline(name.clone()));
         }
-        against.extend(facts.too_old(name, Skill::Drill));
+        blockers.extend(facts.too_old(name, Skill::Drill));
     }
-    against.dedup();
+    blockers.dedup();
     let members = match facts.member_list() {
         Ok(members) => members,
         Err(wait) => {
-            against.push(wait);
-            return against;
+            blockers.push(wait);
+            return blockers;
         }
     };
     if takes_member(drill, node) {
-        against.extend(costs_quorum(members, node));
+        blockers.extend(costs_quorum(members, node));
     }
-    against.extend(safety::problems(members));
-    against.extend(unserving(facts, intent));
+    blockers.extend(safety::problems(members));
+    blockers.extend(unready_api_servers(facts, intent));
     if !drill.accept_downtime {
-        against.extend(only_way(facts, intent, drill, node));
+        blockers.extend(downtime(facts, intent, drill, node));
     }
-    against
+    blockers
 }
 
 fn takes_member(drill: &Drill, node: &NodeIntent) -> bool {
@@ -139,8 +138,8 @@ fn costs_quorum(members: &[Member], node: &NodeIntent) -> Option<WaitingOn> {
     })
 }
 
-/// Control planes whose API server does not answer: etcd may be well without it.
-fn unserving(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
+/// The control planes whose API server does not serve, which can happen while etcd is healthy.
+fn unready_api_servers(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     if intent.distribution == Distribution::Etcd {
         return Vec::new();
     }
@@ -152,8 +151,8 @@ fn unserving(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
         .collect()
 }
 
-/// Clients would be without a way to the cluster for all of the time.
-fn only_way(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) -> Option<WaitingOn> {
+/// Whether clients would have no way to reach the cluster during the drill.
+fn downtime(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) -> Option<WaitingOn> {
     let host = &intent.endpoint.address.host;
     let own = *host == node.address || *host == node.name.0;
     let serves = match intent.balancing {
@@ -163,16 +162,13 @@ fn only_way(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) ->
     if own && serves {
         return Some(WaitingOn::EndpointIs(node.name.clone()));
     }
-    let leads = |it: &&NodeIntent| {
-        let known = facts.node(&it.name).balancer.known();
-        it.name != node.name && known.is_some_and(|it| it.running && !it.up.is_empty())
-    };
+    let forwards = |it: &NodeIntent| it.name != node.name && health::forwards(facts, it);
     let balances = intent.balancing == Balancing::Managed && takes_balancer(drill, node);
-    (balances && intent.balancers().find(leads).is_none())
+    (balances && !intent.balancers().any(forwards))
         .then(|| WaitingOn::LastBalancer(node.name.clone()))
 }
 
-/// Whose loss is the hardest for clients: etcd's leader.
+/// The node whose loss affects clients most, which is etcd's leader.
 pub fn hardest(facts: &Facts, intent: &Intent) -> Option<NodeName> {
     let members = facts.members();
     let leader = members
@@ -184,7 +180,7 @@ pub fn hardest(facts: &Facts, intent: &Intent) -> Option<NodeName> {
         .map(|it| it.name.clone())
 }
 
-/// A member that stays, and serves. One that balances, or that leads etcd, has more to do than others.
+/// A serving control plane other than `node`. Load balancers and etcd's leader are busier, and are chosen last.
 pub fn observer(facts: &Facts, intent: &Intent, node: Option<&NodeName>) -> Option<NodeName> {
     let leader = hardest(facts, intent);
     let serves = |it: &&NodeIntent| Some(&it.name) != node && health::is_usable(facts, intent, it);

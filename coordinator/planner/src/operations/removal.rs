@@ -165,7 +165,7 @@ impl Teardown<'_> {
             Distribution::Etcd => &known.etcd_running,
             Distribution::Kubeadm => &known.api_ready,
         };
-        if restart::starts(facts, name) || *serving == Observed::Unknown {
+        if restart::is_starting(facts, name) || *serving == Observed::Unknown {
             return Some(Decision::wait([WaitingOn::StateUnknown(name.clone())]));
         }
         if serving.is(&false) {
@@ -240,10 +240,12 @@ impl Teardown<'_> {
             }
         };
         let has_marker = |peer: &&NodeIntent| {
-            let markers = cx.facts.node(&peer.name).marks.known();
             peer.name != node.name
                 && health::is_usable(cx.facts, cx.intent, peer)
-                && markers.is_some_and(|it| it.configured.contains_key(&node.name))
+                && cx
+                    .facts
+                    .node(&peer.name)
+                    .is_marked(|it| it.configured.contains_key(&node.name))
         };
         match cx.intent.members().find(has_marker) {
             Some(peer) => Some(delete(peer.name.clone())),

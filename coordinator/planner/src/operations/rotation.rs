@@ -83,7 +83,7 @@ impl Operation for Rotation {
         for node in reachable::away(cx.facts, cx.intent) {
             progress.insert(
                 node,
-                Progress::waiting("cannot be reached; brought along when it returns"),
+                Progress::waiting("cannot be reached; it is updated when it returns"),
             );
         }
     }
@@ -178,7 +178,7 @@ fn balancer_blockers(cx: Context<'_>) -> Vec<WaitingOn> {
     waits
 }
 
-/// Of the nodes that were away when the endpoint moved: those that have all that they missed.
+/// The nodes that missed a rotation and have been updated since.
 pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
     let wanted = intent.endpoint.address.to_string();
     let proxy = |name: &NodeName| {
@@ -192,7 +192,7 @@ pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
         None => true,
         Some(node) => {
             facts.node(name).connected
-                && (!node.member || sans::complete(facts, intent, node) == Some(true))
+                && (!node.member || sans::has_wanted(facts, intent, node) == Some(true))
                 && references::node_is_current(facts, intent, name) == Some(true)
                 && proxy(name)
         }
@@ -200,13 +200,13 @@ pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
     facts.behind.iter().filter(caught_up).cloned().collect()
 }
 
-/// Whether one of them is back, as a part of the cluster still. A machine that came back empty is to join anew: a repair has nothing to do
-/// there, and would be begun again and again.
+/// Whether a node that missed a rotation is reachable again and still part of the cluster. A machine that came back empty must join
+/// again; a repair would find nothing to do there and would restart forever.
 pub fn returned(facts: &Facts, intent: &Intent) -> bool {
-    let is_part = |name: &NodeName| {
+    let has_joined = |name: &NodeName| {
         let node = intent.node(name);
         facts.node(name).marks.known().is_some()
             && node.is_some_and(|node| reachable::present(facts, node))
     };
-    facts.behind.iter().any(is_part)
+    facts.behind.iter().any(has_joined)
 }

@@ -18,7 +18,7 @@ fn drill(part: Part, node: &str) -> Drill {
     }
 }
 
-/// Three members behind two load balancers, reached by a name.
+/// Three members behind two load balancers, with a DNS name as the endpoint.
 fn cluster() -> (Facts, Intent) {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::Managed;
@@ -27,11 +27,7 @@ fn cluster() -> (Facts, Intent) {
         port: 2379,
     };
     for n in [7, 8] {
-        let balancer = NodeIntent {
-            member: false,
-            balancer: true,
-            ..node_intent(n)
-        };
+        let balancer = balancer(n);
         let mut known = prepared_node();
         known.balancer = Observed::Known(BalancerFacts {
             running: true,
@@ -46,9 +42,9 @@ fn cluster() -> (Facts, Intent) {
 
 type Edit = fn(&mut Facts, &mut Intent);
 
-/// One row a rule: what is different, the drill, and what speaks against it.
+/// Each row has a change to the cluster, the drill, and the expected blockers.
 #[test]
-fn what_speaks_against_a_drill() {
+fn each_rule_blocks_a_drill() {
     use Part::{ControlPlane, LoadBalancer, Node, Pod};
     let dead: Edit = |f, _| health_mut(f, 1).serving = false;
     let own: Edit = |_, i| i.endpoint.address.host = "10.0.0.7".into();
@@ -72,7 +68,7 @@ fn what_speaks_against_a_drill() {
         (|_, _| {}, ControlPlane, "n1", vec![]),
         (|_, _| {}, LoadBalancer, "n7", vec![]),
         (|_, _| {}, Node, "n1", vec![]),
-        // With one of three down already.
+        // One of the three members is already down.
         (
             dead,
             ControlPlane,
@@ -80,7 +76,7 @@ fn what_speaks_against_a_drill() {
             vec![down("n1", 1), silent.clone()],
         ),
         (dead, Node, "n1", vec![down("n1", 1), silent.clone()]),
-        // The one that is down costs no quorum; the cluster is not well all the same.
+        // Taking down the failed member costs no quorum, but the cluster is still unhealthy.
         (dead, ControlPlane, "n2", vec![silent.clone()]),
         (dead, LoadBalancer, "n7", vec![silent.clone()]),
         (dead, Pod, "n3", vec![silent]),
@@ -140,7 +136,7 @@ fn what_speaks_against_a_drill() {
         let drill = drill(part, node);
         let found = against(&facts, &intent, &drill);
         assert_eq!(found, expected, "row {row}: {part:?} of {node}");
-        // The operator's word lifts what costs only time, and nothing else.
+        // Accepting downtime overrides the availability checks and no others.
         let accepted = Drill {
             accept_downtime: true,
             ..drill
@@ -170,40 +166,26 @@ fn a_single_voter_is_never_taken_down() {
 }
 
 #[test]
-fn the_leader_goes_and_a_follower_measures() {
+fn the_leader_is_taken_down_and_a_follower_measures() {
     let (mut facts, intent) = cluster();
-    for n in 0..3 {
-        health_mut(&mut facts, n).leader = 2;
-    }
+    set_leader(&mut facts, 2);
     let leader = hardest(&facts, &intent);
     assert_eq!(leader, Some(name("n2")));
     assert_eq!(observer(&facts, &intent, leader.as_ref()), Some(name("n1")));
-    // Of those that stay, the one that does not lead.
+    // A follower is preferred.
     let of_first = observer(&facts, &intent, Some(&name("n1")));
     assert_eq!(of_first, Some(name("n3")));
 }
 
-/// What is done next, by what is done and what runs.
 #[test]
-fn in_order_and_once() {
+fn steps_run_in_order_and_only_once() {
     let measure = SideStep::Measure {
         node: name("n1"),
         via: name("n3"),
     };
     let take = SideStep::TakeDown { node: name("n1") };
-    let run = |kind| Running {
-        on: name("n3"),
-        kind,
-        subject: name("n1"),
-    };
-    let failed = |kind| Trouble {
-        subject: name("n1"),
-        kind,
-        attempts: 1,
-        last_error: String::new(),
-        retry_at: NOW,
-        permanent: false,
-    };
+    let run = |kind| running_via("n3", kind, "n1");
+    let failed = |kind| failure("n1", kind, 1);
     let (m, t) = (StepKind::Measure, StepKind::TakeDown);
     type Row<'a> = (
         &'a [StepKind],
@@ -212,7 +194,7 @@ fn in_order_and_once() {
         Option<&'a SideStep>,
         bool,
     );
-    // running, failed; answered, returned, measured; the step, and whether it is over
+    // running steps, failed steps, [answered, returned, measured], the expected step, whether the drill is complete
     let table: [Row<'_>; 11] = [
         (&[], &[], [false; 3], Some(&measure), false),
         (&[m], &[], [false; 3], None, false),
@@ -249,9 +231,9 @@ fn in_order_and_once() {
     }
 }
 
-/// Whatever has changed since the operator looked holds it back; what never begins ends.
+/// A change since the request blocks the drill, and a drill that cannot start ends.
 #[test]
-fn looks_again_before_anything_goes_down() {
+fn preconditions_are_checked_again_before_the_takedown() {
     let (mut facts, mut intent) = cluster();
     health_mut(&mut facts, 1).serving = false;
     let mut drill = drill(Part::ControlPlane, "n1");
@@ -267,7 +249,7 @@ fn looks_again_before_anything_goes_down() {
     let held = drill.next(context(&facts, &intent, NOW));
     assert!(held.steps.is_empty() && !held.is_complete(), "{held:?}");
 
-    // Storage is asked before a whole node goes, and its no holds.
+    // The storage check runs before a whole node is taken down.
     let (facts, _) = cluster();
     intent.storage = true;
     let node = Drill {
@@ -275,6 +257,6 @@ fn looks_again_before_anything_goes_down() {
         ..drill.clone()
     };
     let asked = node.next(context(&facts, &intent, NOW));
-    let kinds: Vec<StepKind> = asked.steps.iter().map(SideStep::kind).collect();
+    let kinds = kinds(&asked.steps);
     assert_eq!(kinds, [StepKind::CheckStorage]);
 }

@@ -1,4 +1,4 @@
-//! Renewals whose orders fail, and those that come too late.
+//! Renewals, including failed steps and expired certificates.
 
 use crate::model::*;
 use crate::round;
@@ -16,7 +16,7 @@ fn renewing(nodes: &[&str]) -> (Facts, Intent) {
 }
 
 #[test]
-fn renewals_go_one_by_one() {
+fn control_planes_are_renewed_one_at_a_time() {
     let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
     let current = |facts: &Facts| decide(facts, &intent, NOW);
     assert!(
@@ -39,7 +39,7 @@ fn renewals_go_one_by_one() {
         vec![SideStep::Renew { node: name("n2") }]
     );
     let mut restarted = facts.clone();
-    restarted.nodes.insert(name("n3"), unheard_node());
+    restarted.nodes.insert(name("n3"), reconnecting_node());
     let decision = current(&restarted);
     assert_eq!(
         (decision.steps, decision.waits),
@@ -57,7 +57,7 @@ fn renewals_go_one_by_one() {
 }
 
 #[test]
-fn new_files_alone_are_no_renewal() {
+fn a_failed_step_is_repeated_although_the_files_are_new() {
     let (mut facts, intent) = renewing(&["n1", "n2"]);
     for node in facts.nodes.values_mut() {
         node.oldest_issue_unix = Observed::Known(Some(100));
@@ -69,7 +69,7 @@ fn new_files_alone_are_no_renewal() {
     assert_eq!((decision.steps, decision.advance), (again, None));
 }
 
-/// Three members whose certificates were issued at 99 s and have ended; nobody tells who is a member.
+/// Three control planes whose certificates were issued at 99 s and have expired. The member list is unknown.
 fn ended() -> (Facts, Intent) {
     let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
     facts.etcd.list = MemberList::Unknown;
@@ -82,9 +82,9 @@ fn ended() -> (Facts, Intent) {
 }
 
 #[test]
-fn members_whose_certificates_have_ended_do_not_wait_for_each_other() {
+fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
     let (mut facts, intent) = ended();
-    // Only the first is alone with its new ones.
+    // Only the first renewed node lacks a quorum.
     for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
         let decision = decide(&facts, &intent, NOW);
         let step = SideStep::Renew { node: name(node) };
@@ -102,9 +102,9 @@ fn members_whose_certificates_have_ended_do_not_wait_for_each_other() {
     assert!(decide(&facts, &intent, NOW).is_complete());
 }
 
-/// Its disk is full, say: two of three serve without it.
+/// For example, its disk is full. The other two can serve without it.
 #[test]
-fn one_that_cannot_be_renewed_does_not_keep_the_others_from_serving() {
+fn an_expired_node_that_fails_does_not_block_the_others() {
     let (mut facts, intent) = ended();
     facts.troubles = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
     for node in ["n2", "n3"] {
@@ -119,9 +119,9 @@ fn one_that_cannot_be_renewed_does_not_keep_the_others_from_serving() {
     assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
 }
 
-/// Only what is seen to have ended counts, and it goes ahead of those that would wait for it.
+/// Only an observed expiry counts, and such a node goes before those that would wait for it.
 #[test]
-fn whoever_still_serves_waits_for_the_others() {
+fn a_node_without_an_observed_expiry_waits_for_the_others() {
     let step = |facts: &Facts, intent: &Intent| {
         let decision = decide(facts, intent, NOW);
         (decision.steps, decision.waits)
@@ -136,7 +136,7 @@ fn whoever_still_serves_waits_for_the_others() {
     let wait = WaitingOn::ApiNotReady(name("n2"));
     assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
 
-    // By our clock all have ended, which is wrong: the first one serves.
+    // The coordinator's clock is wrong: it says that all have expired, but the first one serves.
     let (mut facts, intent) = ended();
     facts.etcd.list = healthy(3).etcd.list;
     for node in facts.nodes.values_mut() {

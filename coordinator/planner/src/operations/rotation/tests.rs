@@ -1,5 +1,5 @@
-//! Rotations of a Kubernetes cluster over predicted facts, and what must hold in every round.
-// A test that matches one variant fails on all others, new ones too.
+//! Rotations of a Kubernetes cluster, on given and on predicted facts.
+// A wildcard arm fails the test, which is also right for new variants.
 #![allow(clippy::wildcard_enum_match_arm)]
 
 mod missing_parts;
@@ -20,6 +20,15 @@ fn address(host: &str) -> Address {
     crate::testing::address(host, 6443)
 }
 
+fn endpoint_mut<'a>(facts: &'a mut Facts, node: &str) -> &'a mut EndpointFacts {
+    known_mut(&mut node_mut(facts, node).endpoint)
+}
+
+fn add_new_name(facts: &mut Facts, node: &str) {
+    let serving = endpoint_mut(facts, node).serving.as_mut().unwrap();
+    serving.names.insert("lb".into());
+}
+
 fn rotation_mut(intent: &mut Intent) -> &mut Rotation {
     let Some(ActiveOperation::Rotation(rotation)) = &mut intent.operation else {
         panic!("no rotation is active");
@@ -27,7 +36,7 @@ fn rotation_mut(intent: &mut Intent) -> &mut Rotation {
     rotation
 }
 
-/// Three control planes and workers from n4 on, all at the first one's address; the rotation has just begun.
+/// Three control planes, and workers from n4 on. All use the first node's address, and the rotation has just begun.
 fn cluster(workers: usize) -> (Facts, Intent) {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.distribution = Distribution::Kubeadm;
@@ -75,7 +84,7 @@ fn cluster(workers: usize) -> (Facts, Intent) {
 }
 
 #[test]
-fn accept_prove_switch_drop_in_this_order() {
+fn a_rotation_accepts_probes_switches_and_drops_in_order() {
     let (facts, intent) = cluster(12);
     let stages = predict::unroll_rotation(&facts, &intent, NOW);
     let found: Vec<(StepKind, usize)> = stages
@@ -95,7 +104,7 @@ fn accept_prove_switch_drop_in_this_order() {
         (StepKind::SetCarriers, 2),
         (StepKind::RestartProxies, 1),
         (StepKind::RestartProxies, 1),
-        // The first master keeps its own name. The objects lose it beside the first of the others.
+        // The first control plane keeps its own address as a SAN. The API objects drop it in parallel with the second.
         (StepKind::SetNames, 2),
         (StepKind::SetNames, 1),
     ];
@@ -103,7 +112,7 @@ fn accept_prove_switch_drop_in_this_order() {
 }
 
 #[test]
-fn one_member_at_a_time_and_only_while_the_others_serve() {
+fn one_control_plane_is_updated_at_a_time_while_the_others_serve() {
     let (mut facts, intent) = cluster(0);
     assert_eq!(
         next(&facts, &intent, NOW).steps,
@@ -124,9 +133,9 @@ fn one_member_at_a_time_and_only_while_the_others_serve() {
     );
 }
 
-/// Turned round in the first stage, while a member is still getting the new name.
+/// The rotation is rolled back in its first stage, while a control plane is still getting the new name.
 #[test]
-fn what_was_begun_before_a_rollback_is_undone() {
+fn a_rollback_undoes_a_step_that_was_running() {
     let (mut facts, mut intent) = cluster(0);
     let rotation = rotation_mut(&mut intent);
     *rotation = rotation.reversed().unwrap();
@@ -141,10 +150,7 @@ fn what_was_begun_before_a_rollback_is_undone() {
     facts.running = vec![running("n1", StepKind::SetNames)].into();
     assert_eq!(next(&facts, &intent, NOW).advance, None);
     facts.running.clear();
-    let node = node_mut(&mut facts, "n1");
-    if let Observed::Known(known) = &mut node.endpoint {
-        known.serving.as_mut().unwrap().names.insert("lb".into());
-    }
+    add_new_name(&mut facts, "n1");
     assert_eq!(
         next(&facts, &intent, NOW).steps,
         vec![SideStep::SetNames { node: name("n1") }]
@@ -152,7 +158,7 @@ fn what_was_begun_before_a_rollback_is_undone() {
 }
 
 #[test]
-fn unknown_is_waited_for() {
+fn unknown_facts_block_the_rotation() {
     let (mut facts, mut intent) = cluster(1);
     node_mut(&mut facts, "n2").endpoint = Observed::Unknown;
     let decision = next(&facts, &intent, NOW);
@@ -167,10 +173,7 @@ fn unknown_is_waited_for() {
     intent.endpoint.address = address("lb");
     intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
     for n in 1..=3 {
-        let node = node_mut(&mut facts, &format!("n{n}"));
-        if let Observed::Known(known) = &mut node.endpoint {
-            known.serving.as_mut().unwrap().names.insert("lb".into());
-        }
+        add_new_name(&mut facts, &format!("n{n}"));
     }
     facts.objects = Observed::Unknown;
     let decision = next(&facts, &intent, NOW);
@@ -181,12 +184,9 @@ fn unknown_is_waited_for() {
 }
 
 #[test]
-fn a_member_that_is_silent_is_looked_at_again_and_one_that_is_down_is_prepared() {
+fn a_missing_handshake_is_awaited_unless_the_api_server_is_down() {
     let (mut facts, intent) = cluster(0);
-    let node = node_mut(&mut facts, "n1");
-    if let Observed::Known(known) = &mut node.endpoint {
-        known.serving = None;
-    }
+    endpoint_mut(&mut facts, "n1").serving = None;
     let decision = next(&facts, &intent, NOW);
     assert!(
         decision
@@ -199,7 +199,7 @@ fn a_member_that_is_silent_is_looked_at_again_and_one_that_is_down_is_prepared()
     assert_eq!(next(&facts, &intent, NOW).steps, of_n1);
 }
 
-/// At the soak, with everybody in line.
+/// A rotation in the soak stage, with every reference up to date.
 fn soaking() -> (Facts, Intent) {
     let (mut facts, mut intent) = cluster(2);
     let new = address("lb").to_string();
@@ -225,8 +225,19 @@ fn soaking() -> (Facts, Intent) {
     (facts, intent)
 }
 
+/// A rotation in the switch stage, with only kube-proxy left to update.
+fn switching() -> (Facts, Intent) {
+    let (mut facts, mut intent) = soaking();
+    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
+    known_mut(&mut facts.objects)
+        .proxies
+        .values_mut()
+        .for_each(String::clear);
+    (facts, intent)
+}
+
 #[test]
-fn the_drop_waits_for_quiet_and_for_the_absent() {
+fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let (facts, intent) = soaking();
     let drop = Some(Advance::To(Stage::Drop));
     assert_eq!(next(&facts, &intent, NOW).advance, drop);
@@ -250,20 +261,17 @@ fn the_drop_waits_for_quiet_and_for_the_absent() {
         (decision.advance, decision.waits),
         (None, vec![WaitingOn::Unreachable(name("n4"))])
     );
-    let mut word = intent.clone();
-    let rotation = rotation_mut(&mut word);
+    let mut requested = intent.clone();
+    let rotation = rotation_mut(&mut requested);
     (rotation.without_absent, rotation.hurry) = (true, true);
-    assert_eq!(next(&away, &word, NOW).advance, drop);
-    assert_eq!(next(&dialed, &word, NOW).advance, drop);
+    assert_eq!(next(&away, &requested, NOW).advance, drop);
+    assert_eq!(next(&dialed, &requested, NOW).advance, drop);
 }
 
 #[test]
-fn a_stray_during_the_soak_is_brought_back_first() {
+fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
     let (mut facts, intent) = soaking();
-    let node = node_mut(&mut facts, "n5");
-    if let Observed::Known(known) = &mut node.endpoint {
-        known.carriers[0].value = "10.0.0.10:6443".into();
-    }
+    endpoint_mut(&mut facts, "n5").carriers[0].value = "10.0.0.10:6443".into();
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
@@ -271,14 +279,10 @@ fn a_stray_during_the_soak_is_brought_back_first() {
     );
 }
 
-/// A worker's file changes before its kubelet is started anew, and both are one order.
+/// One step changes a worker's kubeconfig and then restarts its kubelet.
 #[test]
 fn kube_proxy_waits_for_the_last_kubelet() {
-    let (mut facts, mut intent) = soaking();
-    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
-    if let Observed::Known(objects) = &mut facts.objects {
-        objects.proxies.values_mut().for_each(String::clear);
-    }
+    let (mut facts, intent) = switching();
     facts.running = vec![running("n5", StepKind::SetCarriers)].into();
     assert_eq!(kinds(&next(&facts, &intent, NOW).steps), []);
     facts.running.clear();
@@ -287,7 +291,7 @@ fn kube_proxy_waits_for_the_last_kubelet() {
 }
 
 #[test]
-fn joins_wait_while_the_endpoint_moves() {
+fn joins_wait_for_a_rotation() {
     let (mut facts, mut intent) = cluster(0);
     intent.nodes.push(node_intent(9));
     facts.nodes.insert(name("n9"), prepared_node());
@@ -309,7 +313,7 @@ fn joins_wait_while_the_endpoint_moves() {
 }
 
 #[test]
-fn a_foreign_load_balancer_is_proven_before_the_end() {
+fn an_external_load_balancer_is_probed_with_bounded_retries() {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::External;
     assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);
@@ -317,7 +321,7 @@ fn a_foreign_load_balancer_is_proven_before_the_end() {
     let round = round::next(&facts, &intent, NOW);
     assert_eq!(kinds(&round.side), [StepKind::Probe; 3]);
     assert_eq!(round.outcome, Outcome::Working);
-    // It is tried for as long as its health checks may take to let a new member in, and not for ever.
+    // The probe is retried for as long as health checks may take to admit a new backend, but not forever.
     let all = ["n1", "n2", "n3"].map(name);
     for (attempts, outcome) in [
         (MAX_PROBES - 1, Outcome::Working),
@@ -337,7 +341,7 @@ fn a_foreign_load_balancer_is_proven_before_the_end() {
     facts.troubles.clear();
     facts.proven = all.into();
     assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);
-    // Not while a member is still on its way: it would be missed behind the load balancer.
+    // No probe runs while a control plane is still joining, since the probe would not reach it.
     facts.proven.clear();
     intent.nodes.push(node_intent(4));
     assert!(!kinds(&round::next(&facts, &intent, NOW).side).contains(&StepKind::Probe));
