@@ -23,7 +23,7 @@ pub use status::{problem, to_status};
 use crate::artifacts::Artifacts;
 use crate::auth::Auth;
 use crate::backup::Place;
-use crate::engine::api::EngineApi;
+use crate::engine::Engine;
 use crate::epoch::Epoch;
 use crate::sessions::Sessions;
 use crate::store::Store;
@@ -73,7 +73,7 @@ pub struct Components {
     pub auth: Arc<Auth>,
     pub sessions: Arc<Sessions>,
     pub artifacts: Arc<Artifacts>,
-    pub engine: Arc<dyn EngineApi>,
+    pub engine: Arc<Engine>,
     pub epoch: Arc<Epoch>,
     /// The configuration and CA, for backups.
     pub place: Arc<Place>,

@@ -103,19 +103,19 @@ fn a_worker_is_not_removed_until_ceph_allows_it() -> Result<()> {
 
     // The toolbox does not exist yet.
     let begun = fleet.quorate(&["node", "remove", "w2", "--yes", "--no-wait"])?;
-    wait_blocked(&fleet, &["storage does not say", "rook-ceph"])?;
+    wait_blocked(&fleet, &["gave no answer", "rook-ceph"])?;
     let text = toolbox();
     n1.write("/root/toolbox.yaml", text, 0o644)?;
     kubernetes::kubectl(n1, &["apply", "-f", "/root/toolbox.yaml"])?;
     wait_blocked(
         &fleet,
-        &["storage cannot do without w2", "unsafe to stop osd(s)"],
+        &["refuses to take w2 down", "unsafe to stop osd(s)"],
     )?;
     mode(w1, "silent")?;
-    wait_blocked(&fleet, &["storage does not say", "no monitor answers"])?;
+    wait_blocked(&fleet, &["gave no answer", "no monitor answers"])?;
     scaled(n1, 0)?;
     mode(w1, "well")?;
-    wait_blocked(&fleet, &["storage does not say"])?;
+    wait_blocked(&fleet, &["gave no answer"])?;
     scaled(n1, 1)?;
 
     fleet.wait_operation(begun.trim(), FORM)?;

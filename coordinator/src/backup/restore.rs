@@ -13,6 +13,7 @@ use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admi
 use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_planner::facts::ChangeKind;
+use quorate_planner::model::ActiveOperation;
 use quorate_planner::shutdown::Wanted;
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::path::{Path, PathBuf};
@@ -250,7 +251,7 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
     let mut clusters = Vec::new();
     let mut stopped = Vec::new();
     for (_, cluster) in store.scan::<ClusterRecord>(&Prefix::all(Kind::Cluster))? {
-        let desired = cluster.shutdown.as_ref().map(|it| it.wanted);
+        let desired = cluster.active.shutdown().map(|it| it.wanted);
         if desired == Some(Wanted::Stopped) {
             stopped.push(cluster.name.clone());
         }
@@ -284,7 +285,14 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
 /// Resets a cluster record so that it takes precedence over anything another coordinator has done since the backup. Pending requests and
 /// cleanups are dropped: repeating them could stop a cluster that has since been started, force a new quorum on a healthy cluster, or reset
 /// a machine that is now a voter.
-fn reset_cluster(cluster: ClusterRecord) -> ClusterRecord {
+fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
+    // Certificates and kubeconfigs on the nodes may be halfway through these.
+    cluster.active.retain(|it| {
+        matches!(
+            it,
+            ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_)
+        )
+    });
     let unsure = cluster.spec.members().filter(|_| !cluster.formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
@@ -297,11 +305,6 @@ fn reset_cluster(cluster: ClusterRecord) -> ClusterRecord {
             ..IsolationRecord::default()
         },
         operation: None,
-        leaving: None,
-        recovery: None,
-        shutdown: None,
-        drill: None,
-        stray: None,
         dirty: Default::default(),
         ..cluster
     }

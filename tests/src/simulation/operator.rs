@@ -9,7 +9,6 @@ use super::wish::{
 };
 use super::world::World;
 use quorate::engine::Engine;
-use quorate::engine::api::EngineApi;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
