@@ -41,7 +41,3 @@ pub mod state;
 #[cfg(test)]
 mod testing;
 
-pub use link::enroll; // TEMP
-pub use state::identity; // TEMP
-#[rustfmt::skip] pub mod inbox { pub use crate::{runner::admission::*, state::fence::Fence}; } // TEMP
-#[rustfmt::skip] pub mod journal { pub use crate::{host::clock::now_ms, state::journal::*}; } // TEMP

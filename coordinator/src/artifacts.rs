@@ -6,14 +6,12 @@ mod closure;
 mod describe;
 mod images;
 mod receive;
-mod relation;
-mod version;
 
 pub use architecture::suits;
 pub use closure::{Closure, closure, several_versions};
 pub use describe::describe;
 pub use receive::{Chunks, Upload};
-pub use version::compare as compare_versions;
+pub use quorate_proto::debian::version::compare as compare_versions;
 
 use crate::files::problem as file_problem;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};

@@ -41,9 +41,3 @@ pub use api::Engine;
 pub use api::certificates::{in_state, of_coordinator};
 pub use state::records::COORDINATOR;
 
-pub use agents::bridge; // TEMP
-pub use observe::tracker; // TEMP
-pub use state::artifacts as choices; // TEMP
-pub use state::desired as wants; // TEMP
-pub use state::node_index as homes; // TEMP
-pub use state::records; // TEMP

@@ -28,6 +28,3 @@ pub mod sessions;
 pub mod spec;
 pub mod store;
 
-#[rustfmt::skip] pub mod authority { pub use crate::auth::{Auth as Authority, *}; } // TEMP
-#[rustfmt::skip] pub mod meters { pub use crate::instruments::INSTRUMENTS as METERS; } // TEMP
-pub use pagination as pages; // TEMP

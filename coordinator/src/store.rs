@@ -27,7 +27,6 @@ mod wal;
 mod writer;
 
 pub use cache::RecordCache;
-pub use cache::RecordCache as Held; // TEMP
 pub use copy::Copy;
 pub use error::StoreError;
 pub use key::{Key, Kind, Prefix, number};

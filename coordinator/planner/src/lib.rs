@@ -43,21 +43,3 @@ pub mod safety;
 #[cfg(test)]
 mod testing;
 
-#[rustfmt::skip] pub use model as endpoint; // TEMP
-#[rustfmt::skip] pub use model as facts; // TEMP
-#[rustfmt::skip] pub use model as intent; // TEMP
-#[rustfmt::skip] pub use model as named; // TEMP
-#[rustfmt::skip] pub use model as recovery; // TEMP
-#[rustfmt::skip] pub use model as step; // TEMP
-#[rustfmt::skip] pub use model as storage; // TEMP
-#[rustfmt::skip] pub use model as time; // TEMP
-#[rustfmt::skip] pub use model as waiting; // TEMP
-#[rustfmt::skip] pub use health as side; // TEMP
-#[rustfmt::skip] pub use membership::{bootstrap as founding, join as joining, reason}; // TEMP
-#[rustfmt::skip] pub use safety::quorum; // TEMP
-#[rustfmt::skip] pub mod dead { pub use crate::{controllers::dead::*, model::{DeadNodes, Policy}}; } // TEMP
-#[rustfmt::skip] pub mod drill { pub use crate::{model::{Drill, Part}, operations::drill::*}; } // TEMP
-#[rustfmt::skip] pub mod leaving { pub use crate::{health::{Presence, presence}, membership::restart as recall, model::Leaving, rollout::CONNECTIONS_END_MS}; } // TEMP
-#[rustfmt::skip] pub mod orphans { pub use crate::{controllers::orphaned_nodes::objects, membership::orphans::*, model::Stray, operations::orphan_removal::is_gone}; } // TEMP
-#[rustfmt::skip] pub mod rotation { pub use crate::{health::sans as names, model::Advance, operations::rotation::{*, references as line}}; pub mod presence { pub use crate::{health::reachable::*, operations::renewal::*}; } } // TEMP
-#[rustfmt::skip] pub mod shutdown { pub use crate::{model::{Shutdown, Wanted}, operations::shutdown::*}; } // TEMP

@@ -11,8 +11,6 @@ pub mod restart;
 use crate::model::{
     Change, ChangeKind, Context, Facts, Intent, Membership, NodeName, StepKind, Time, WaitingOn,
 };
-#[rustfmt::skip] pub fn is_membership(kind: StepKind) -> bool { kind.properties().changes_membership } // TEMP
-#[rustfmt::skip] pub fn held_back(facts: &Facts, kind: StepKind, node: &NodeName, now: Time) -> Option<WaitingOn> { facts.backoff(kind, node, now) } // TEMP
 
 /// The next membership decision when no operation requests a change.
 pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Membership {

@@ -8,8 +8,6 @@ use crate::model::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-pub use crate::model::Phase; // TEMP
-#[rustfmt::skip] pub fn describe(kind: StepKind) -> &'static str { kind.properties().description } // TEMP
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Progress {

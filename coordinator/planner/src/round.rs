@@ -18,8 +18,6 @@ use crate::operations::{self, Operation, Planned};
 use crate::progress::{self, Progress};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use crate::model::Outcome; // TEMP
-#[rustfmt::skip] pub fn of_file(kind: StepKind) -> bool { !kind.properties().background } // TEMP
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Round {

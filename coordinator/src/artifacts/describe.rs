@@ -310,7 +310,7 @@ mod tests {
         ])) {
             for (name, value) in control_fields(&text) {
                 proptest::prop_assert!(!name.contains(['\n', ':']) && !value.contains('\n'), "{} {}", name, value);
-                let _ = (super::super::relation::dependencies(&value), super::super::relation::provided(&value));
+                let _ = (quorate_proto::debian::relation::dependencies(&value), quorate_proto::debian::relation::provided(&value));
             }
         }
     }

@@ -9,7 +9,6 @@ use crate::engine::agents::{AgentState, Agents};
 use crate::engine::events::operation::OperationEvents;
 use crate::engine::events::status::StatusEvents;
 use crate::engine::mutex::lock;
-pub use crate::engine::state::artifacts::ArtifactChoice; // TEMP
 use crate::engine::state::cache::{CachedCluster, ClusterCache};
 use crate::engine::state::node_index::{Homes, NodeIndex};
 use crate::engine::state::{

@@ -144,7 +144,6 @@ const fn row(action: &'static str, phase: Phase, timeout_seconds: u32) -> Proper
 }
 
 impl StepKind {
-    #[rustfmt::skip]    pub fn brings_up(self) -> bool { self.properties().fails_fast } // TEMP
     pub const fn properties(self) -> Properties {
         match self {
             StepKind::Preflight => Properties {

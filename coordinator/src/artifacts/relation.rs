@@ -1,2 +1,0 @@
-#[cfg(test)] // TEMP
-pub use quorate_proto::debian::relation::{dependencies, provided}; // TEMP

@@ -1,1 +1,0 @@
-pub use quorate_proto::debian::version::compare; // TEMP
