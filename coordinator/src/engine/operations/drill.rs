@@ -19,16 +19,14 @@ use quorate_proto::v1::Problem;
 impl Operation for Drill {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let id = record.operation.as_deref().unwrap_or_default();
-        let problem = busy(record, &format!("a drill is under way on {}", self.node));
-        Some(problem.next(format!("quorate operation watch {id}, then ask again")))
+        let problem = busy(record, &format!("a drill is running on {}", self.node));
+        Some(problem.next(format!("quorate operation watch {id}, then retry")))
     }
 
     fn cancel_refusal(&self, cluster: &str) -> Option<CancelRefusal> {
         let node = &self.node;
         Some(CancelRefusal {
-            cause: format!(
-                "the drill on {node} ends by itself, and what is down comes back by itself"
-            ),
+            cause: format!("the drill on {node} ends automatically and restores what it took down"),
             next: format!("quorate status {cluster}"),
         })
     }

@@ -21,17 +21,17 @@ impl Operation for Recovery {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let name = &record.name;
         let what = format!("the cluster is being recovered from {}", self.node);
-        let next = format!("quorate status {name}; go on with: quorate recover --cluster {name}");
+        let next = format!("quorate status {name}; to resume: quorate recover --cluster {name}");
         Some(busy(record, &what).next(next))
     }
 
     fn cancel_refusal(&self, cluster: &str) -> Option<CancelRefusal> {
         Some(CancelRefusal {
             cause: format!(
-                "members are stopped for the recovery from {}, and only its end brings them back",
+                "etcd members are stopped for the recovery from {}, and only finishing it starts them again",
                 self.node
             ),
-            next: format!("go on with: quorate recover --cluster {cluster}"),
+            next: format!("to resume: quorate recover --cluster {cluster}"),
         })
     }
 

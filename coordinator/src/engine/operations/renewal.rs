@@ -15,7 +15,7 @@ impl Operation for Renewal {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let nodes: Vec<&str> = self.nodes.iter().map(|node| node.0.as_str()).collect();
         let problem = busy(record, "certificates are being renewed").because(nodes.join(", "));
-        Some(problem.next(format!("quorate status {}, then ask again", record.name)))
+        Some(problem.next(format!("quorate status {}, then retry", record.name)))
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {

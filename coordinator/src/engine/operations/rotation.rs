@@ -21,13 +21,13 @@ use quorate_proto::v1::Problem;
 impl Operation for Rotation {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let (name, target) = (&record.name, &self.target);
-        let Some(other) = &self.other else {
-            let what = "the endpoint's names and carriers are being brought in line";
-            return Some(busy(record, what).next(format!("quorate status {name}, then ask again")));
+        let Some(previous) = &self.other else {
+            let what = "certificate SANs and kubeconfigs are being updated";
+            return Some(busy(record, what).next(format!("quorate status {name}, then retry")));
         };
-        let what = format!("the endpoint is being moved from {other} to {target}");
+        let what = format!("the endpoint is being moved from {previous} to {target}");
         Some(busy(record, &what).next(format!(
-        "quorate endpoint show --cluster {name}; go on with: quorate endpoint rotate --cluster {name} {target}"
+        "quorate endpoint show --cluster {name}; to resume: quorate endpoint rotate --cluster {name} {target}"
     )))
     }
 
@@ -36,7 +36,9 @@ impl Operation for Rotation {
         let cause = format!("the endpoint is being moved to {}", self.target);
         let next = match self.reversed().is_some() && !self.rolling_back {
             true => format!("quorate endpoint rollback --cluster {cluster}"),
-            false => format!("let it end: quorate endpoint show --cluster {cluster}"),
+            false => {
+                format!("wait until it has finished: quorate endpoint show --cluster {cluster}")
+            }
         };
         Some(CancelRefusal { cause, next })
     }

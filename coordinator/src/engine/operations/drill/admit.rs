@@ -15,19 +15,19 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::ops::RangeInclusive;
 
-/// Load balancers need some seconds to notice; after two minutes nothing new is to be learnt, and a real failure in that time would find the
-/// cluster without its reserve.
+/// Load balancers need some seconds to notice a failure. A drill longer than two minutes shows nothing new, and leaves the cluster
+/// without redundancy for longer.
 const SECONDS: RangeInclusive<u32> = 5..=120;
-/// Two lists of the API server.
-const LOOK_SECONDS: u32 = 20;
+/// The timeout of the pod check, which makes two list calls to the API server.
+const POD_CHECK_SECONDS: u32 = 20;
 
-/// What was asked for, looked at.
+/// The result of evaluating a drill request.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
     pub intent: Intent,
     pub drill: Drill,
     pub refusals: Vec<Problem>,
-    /// What would speak against it without the operator's word.
+    /// The blockers that `--accept-downtime` overrides.
     pub accepted: Vec<WaitingOn>,
 }
 
@@ -37,16 +37,16 @@ pub async fn begin(
 ) -> Result<ApplyResponse, Problem> {
     let proposal = consider_with_pods(admission, request).await?;
     ensure_none(proposal.refusals)?;
-    let known = Some(proposal.entry.revision);
+    let revision = Some(proposal.entry.revision);
     let mut updated = proposal.entry.value;
     updated.active.set(ActiveOperation::Drill(proposal.drill));
     let kind = OperationKind::Drill;
-    // Nobody joins or leaves in between.
+    // The transaction fails if a membership change has started meanwhile.
     let transaction = Transaction::new().absent(Key::slot(&updated.name));
-    admission.begin(kind, updated, known, transaction).await
+    admission.begin(kind, updated, revision, transaction).await
 }
 
-/// Of pods only a control plane knows what speaks against it.
+/// Evaluates the request. For a pod drill it also queries a control plane, because the coordinator knows nothing about pods.
 pub async fn consider_with_pods(
     admission: &Admission<'_>,
     request: &DrillRequest,
@@ -64,7 +64,14 @@ pub async fn consider_with_pods(
         ..replace
     });
     let observer = &proposal.drill.observer.0;
-    let result = query::run(admission.shared, record, observer, LOOK_SECONDS, action).await?;
+    let result = query::run(
+        admission.shared,
+        record,
+        observer,
+        POD_CHECK_SECONDS,
+        action,
+    )
+    .await?;
     proposal.refusals.extend(result.problem);
     Ok(proposal)
 }
@@ -77,11 +84,11 @@ fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     let node = subject(request, part, record, &intent, &facts)?;
     let observer = drill::observer(&facts, &intent, node.as_ref())
         .or_else(|| drill::observer(&facts, &intent, None));
-    // Without anybody who serves, what is wrong with the members is what speaks against it.
+    // If no control plane is healthy, take the first one, so that the refusal reports what is wrong with them.
     let first = || intent.members().next().map(|it| it.name.clone());
     let observer = observer
         .or_else(first)
-        .ok_or_else(|| invalid("the cluster has no members"))?;
+        .ok_or_else(|| invalid("the cluster has no control planes"))?;
     let drill = Drill {
         part,
         node: node.unwrap_or_else(|| observer.clone()),
@@ -97,16 +104,16 @@ fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
         returned: false,
         measured: false,
     };
-    let against = drill::against(&facts, &intent, &drill);
+    let blockers = drill::against(&facts, &intent, &drill);
     let strict = Drill {
         accept_downtime: false,
         ..drill.clone()
     };
     let accepted = drill::against(&facts, &intent, &strict);
-    let accepted = accepted.into_iter().filter(|it| !against.contains(it));
+    let accepted = accepted.into_iter().filter(|it| !blockers.contains(it));
     Ok(Proposal {
         accepted: accepted.collect(),
-        refusals: against.iter().map(|it| refusal(record, it)).collect(),
+        refusals: blockers.iter().map(|it| refusal(record, it)).collect(),
         entry,
         intent,
         drill,
@@ -119,19 +126,19 @@ fn part(request: &DrillRequest) -> Result<Part, Problem> {
         DrillPart::LoadBalancer => Ok(Part::LoadBalancer),
         DrillPart::Node => Ok(Part::Node),
         DrillPart::Pod => Ok(Part::Pod),
-        DrillPart::Unspecified => Err(invalid("it does not say what the drill is about")),
+        DrillPart::Unspecified => Err(invalid("the request does not name the drill's target")),
     }
 }
 
 fn seconds(request: &DrillRequest, part: Part) -> Result<u32, Problem> {
-    let fits = part == Part::Pod || SECONDS.contains(&request.seconds);
-    fits.then_some(request.seconds).ok_or_else(|| {
-        let (least, most) = (SECONDS.start(), SECONDS.end());
-        invalid(format!("a drill takes {least} to {most} seconds"))
+    let valid = part == Part::Pod || SECONDS.contains(&request.seconds);
+    valid.then_some(request.seconds).ok_or_else(|| {
+        let (min, max) = (SECONDS.start(), SECONDS.end());
+        invalid(format!("--for must be between {min} and {max} seconds"))
     })
 }
 
-/// Whom it is about, if that is a node: as named, or the one whose loss is the hardest.
+/// The node to take down, or `None` for a pod drill. The default is the node whose failure has the most impact.
 fn subject(
     request: &DrillRequest,
     part: Part,
@@ -141,46 +148,45 @@ fn subject(
 ) -> Result<Option<NodeName>, Problem> {
     let cluster = &record.name;
     let named = NodeName(request.subject.clone());
-    let fits: fn(&NodeIntent) -> bool = match part {
+    let has_role: fn(&NodeIntent) -> bool = match part {
         Part::ControlPlane => |it| it.member,
         Part::LoadBalancer => |it| it.balancer,
         Part::Node => |_| true,
-        Part::Pod => return pod(request, intent).map(|()| None),
+        Part::Pod => return validate_pod(request, intent).map(|()| None),
     };
     if part == Part::LoadBalancer && intent.balancing != Balancing::Managed {
-        return Err(invalid(format!(
-            "{cluster} has no load balancer of quorate's"
-        )));
+        return Err(invalid(format!("{cluster} has no managed load balancer")));
     }
     if request.subject.is_empty() {
         let first = intent
             .nodes
             .iter()
-            .find(|it| fits(it) && !record.retired.contains(&it.name.0));
-        let hardest = drill::hardest(facts, intent).filter(|_| part == Part::ControlPlane);
-        return Ok(hardest.or_else(|| first.map(|it| it.name.clone())));
+            .find(|it| has_role(it) && !record.retired.contains(&it.name.0));
+        let leader = drill::hardest(facts, intent).filter(|_| part == Part::ControlPlane);
+        return Ok(leader.or_else(|| first.map(|it| it.name.clone())));
     }
-    match intent.node(&named).filter(|it| fits(it)) {
+    match intent.node(&named).filter(|it| has_role(it)) {
         Some(_) => Ok(Some(named)),
         None => Err(Problem::new(
             "missing-node",
-            format!("{cluster} has no such node: {named}"),
+            format!("{cluster} has no node {named} that this drill applies to"),
         )
         .because("it is not in the cluster file, or has another role there")
         .next(format!("quorate status {cluster}"))),
     }
 }
 
-fn pod(request: &DrillRequest, intent: &Intent) -> Result<(), Problem> {
+fn validate_pod(request: &DrillRequest, intent: &Intent) -> Result<(), Problem> {
     if intent.distribution != Distribution::Kubeadm {
-        return Err(invalid("an etcd cluster of its own has no pods"));
+        return Err(invalid("a standalone etcd cluster has no pods"));
     }
-    let plain = |text: &str| {
-        let word = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-.".contains(&it);
-        !text.is_empty() && text.len() <= 253 && text.bytes().all(word)
+    let is_name = |text: &str| {
+        let allowed =
+            |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-.".contains(&it);
+        !text.is_empty() && text.len() <= 253 && text.bytes().all(allowed)
     };
     match request.subject.split_once('/') {
-        Some((namespace, name)) if plain(namespace) && plain(name) => Ok(()),
+        Some((namespace, name)) if is_name(namespace) && is_name(name) => Ok(()),
         Some(_) | None => Err(invalid("name the pod as NAMESPACE/POD")),
     }
 }
@@ -189,18 +195,23 @@ fn invalid(what: impl Into<String>) -> Problem {
     Problem::new("invalid-drill", what).next("man 7 quorate-drill")
 }
 
-fn refusal(record: &ClusterRecord, why: &WaitingOn) -> Problem {
+fn refusal(record: &ClusterRecord, blocker: &WaitingOn) -> Problem {
     let name = &record.name;
-    let problem = |code: &str| Problem::new(code, why.to_string()).at(name.clone());
-    if matches!(why, WaitingOn::DownCostsQuorum { .. }) {
-        return problem(QUORUM).next(format!("bring the others up first: quorate status {name}"));
+    let problem = |code: &str| Problem::new(code, blocker.to_string()).at(name.clone());
+    if matches!(blocker, WaitingOn::DownCostsQuorum { .. }) {
+        return problem(QUORUM).next(format!(
+            "bring the other members up first: quorate status {name}"
+        ));
     }
-    if matches!(why, WaitingOn::EndpointIs(_) | WaitingOn::LastBalancer(_)) {
+    if matches!(
+        blocker,
+        WaitingOn::EndpointIs(_) | WaitingOn::LastBalancer(_)
+    ) {
         return problem("refused-downtime")
-            .because("the cluster could not be reached for all of the drill")
-            .next("another way to it makes that safe; to see the downtime all the same: --accept-downtime");
+            .because("clients could not reach the cluster during the drill")
+            .next("make the endpoint redundant first, or use --accept-downtime to run the drill anyway");
     }
     problem("refused-unwell")
-        .because("a drill is for a cluster that is well")
+        .because("a drill requires a healthy cluster")
         .next(format!("quorate status {name}; quorate check {name}"))
 }

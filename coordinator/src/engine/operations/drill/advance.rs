@@ -32,12 +32,12 @@ pub async fn advance(
 
 fn failure(cx: &Context, view: &View, drill: &Drill, decision: &Decision) -> Option<Problem> {
     let name = &view.record.name;
-    // That something did not come back matters more than what was not measured.
-    let trouble = |kind| cx.troubles.iter().find(|it| it.kind == kind);
-    let trouble = trouble(StepKind::TakeDown).or_else(|| trouble(StepKind::Measure));
-    if let Some(trouble) = trouble {
+    // A part that did not come back is more important than a failed measurement.
+    let failure_of = |kind| cx.troubles.iter().find(|it| it.kind == kind);
+    let failure = failure_of(StepKind::TakeDown).or_else(|| failure_of(StepKind::Measure));
+    if let Some(failure) = failure {
         return Some(
-            Problem::new("drill-failed", trouble.last_error.clone())
+            Problem::new("drill-failed", failure.last_error.clone())
                 .at(drill.node.0.clone())
                 .next(format!("quorate status {name}; quorate check {name}")),
         );
@@ -45,10 +45,13 @@ fn failure(cx: &Context, view: &View, drill: &Drill, decision: &Decision) -> Opt
     if !drill.measured {
         let waits: Vec<String> = decision.waits.iter().map(ToString::to_string).collect();
         return Some(
-            Problem::new("refused-unwell", "nothing was taken down")
-                .at(name.clone())
-                .because(waits.join("; "))
-                .next(format!("quorate status {name}")),
+            Problem::new(
+                "refused-unwell",
+                "the drill did not start, and nothing was taken down",
+            )
+            .at(name.clone())
+            .because(waits.join("; "))
+            .next(format!("quorate status {name}")),
         );
     }
     let measured = view.operation.as_ref()?.measured.as_ref()?;
@@ -56,12 +59,14 @@ fn failure(cx: &Context, view: &View, drill: &Drill, decision: &Decision) -> Opt
         Problem::new(
             "drill-lost",
             format!(
-                "{} of {} acknowledged writes are not there",
+                "{} of {} acknowledged writes were lost",
                 measured.lost, measured.writes
             ),
         )
         .at(name.clone())
-        .because("a member that acknowledges before its disk has it: look at its storage")
+        .because(
+            "an etcd member acknowledged writes before they reached its disk; check its storage",
+        )
         .next(format!("quorate check {name}"))
     })
 }

@@ -55,14 +55,16 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
     };
     let observer = &drill.observer.0;
     if drill.part == Part::Pod {
-        let detail = format!("evicts {}, and waits for its successor", drill.pod);
+        let detail = format!("evicts {}, and waits for its replacement", drill.pod);
         return vec![step(observer, "measure", detail)];
     }
     let endpoint = proposal.entry.value.spec.cluster.endpoint.as_ref();
     let endpoint = endpoint.map(host_port).unwrap_or_default();
     let node = &drill.node.0;
     let what = proposal.intent.node(&drill.node);
-    let what = what.map(|it| ends(proposal, it)).unwrap_or_default();
+    let what = what
+        .map(|it| killed_services(proposal, it))
+        .unwrap_or_default();
     vec![
         step(
             observer,
@@ -72,25 +74,25 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
         step(
             node,
             "kill",
-            format!("{what}; back after {} s", drill.seconds),
+            format!("{what}; restored after {} s", drill.seconds),
         ),
         step(
             observer,
             "check",
-            "that all is there which was acknowledged".to_owned(),
+            "verifies that no acknowledged write was lost".to_owned(),
         ),
     ]
 }
 
-/// Of that node, what is not told to end but killed.
-fn ends(proposal: &Proposal, node: &NodeIntent) -> String {
+/// Describes what the drill kills on the node, without a graceful shutdown.
+fn killed_services(proposal: &Proposal, node: &NodeIntent) -> String {
     let kubernetes = proposal.intent.distribution == Distribution::Kubeadm;
     let control = match kubernetes {
         true => "its control plane and its kubelet",
         false => "its etcd",
     };
     let balancer = node.balancer.then_some("its load balancer");
-    let of_cluster = match (kubernetes, node.member || node.worker) {
+    let cluster_services = match (kubernetes, node.member || node.worker) {
         (true, true) => Some("its kubelet and all containers"),
         (false, true) => Some(control),
         (true | false, false) => None,
@@ -98,7 +100,7 @@ fn ends(proposal: &Proposal, node: &NodeIntent) -> String {
     let parts: Vec<&str> = match proposal.drill.part {
         Part::ControlPlane => vec![control],
         Part::LoadBalancer => balancer.into_iter().collect(),
-        Part::Node => balancer.into_iter().chain(of_cluster).collect(),
+        Part::Node => balancer.into_iter().chain(cluster_services).collect(),
         Part::Pod => Vec::new(),
     };
     parts.join(" and ")
@@ -112,7 +114,7 @@ fn warnings(proposal: &Proposal) -> Vec<String> {
     match proposal.drill.part {
         Part::Pod => {}
         Part::ControlPlane | Part::LoadBalancer | Part::Node => warnings.push(
-            "requests that are under way there fail; until it is back another failure counts twice"
+            "requests in flight on the node fail, and the cluster tolerates one failure fewer until it is back"
                 .to_owned(),
         ),
     }

@@ -14,12 +14,12 @@ use quorate_planner::model::{
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 
-/// What was asked for, looked at.
+/// The result of evaluating a recovery request.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
-    /// Of the slot, which the recovery takes over.
-    pub slot: Option<Revision>,
-    /// None if it is refused.
+    /// The revision of the membership lock, which the recovery takes over.
+    pub lock_revision: Option<Revision>,
+    /// `None` if the request is refused.
     pub recovery: Option<Recovery>,
     /// The warnings, the refusals, and what is known about the data.
     pub plan: PlanRecoveryResponse,
@@ -42,7 +42,7 @@ pub async fn begin(
     let node = recovery.node.clone();
     let source = record.spec.node(&node.0);
     let source = source.ok_or_else(|| not_a_member(&record.name, &node))?;
-    let slot = SlotRecord {
+    let lock = SlotRecord {
         change: Change {
             kind: ChangeKind::Recover,
             peer_url: source.peer_url(),
@@ -52,7 +52,7 @@ pub async fn begin(
         },
     };
     let key = Key::slot(&record.name);
-    let transaction = match proposal.slot {
+    let transaction = match proposal.lock_revision {
         None => Transaction::new().absent(key.clone()),
         Some(revision) => Transaction::new().unchanged(key.clone(), revision),
     };
@@ -62,70 +62,70 @@ pub async fn begin(
     );
     let transaction =
         transaction
-            .put(key, &slot)
+            .put(key, &lock)
             .audit(admission.caller, "quorum-given-up", detail);
     let mut updated = record;
-    // This replaces a removal, whose node is now a survivor like the others, or is gone.
+    // This replaces a removal, whose node is now either a survivor or lost.
     updated.active.set(ActiveOperation::Recovery(recovery));
     // No node may ever bootstrap the cluster again.
     updated.formed = true;
     let kind = OperationKind::Recover;
-    let known = Some(proposal.entry.revision);
-    admission.begin(kind, updated, known, transaction).await
+    let revision = Some(proposal.entry.revision);
+    admission.begin(kind, updated, revision, transaction).await
 }
 
 fn not_a_member(cluster: &str, node: &NodeName) -> Problem {
     Problem::new(
         "not-found-node",
-        format!("{node} is no member of {cluster}"),
+        format!("{node} is not an etcd member of {cluster}"),
     )
-    .next("quorate nodes lists them")
+    .next(format!("list the members: quorate status {cluster}"))
 }
 
 pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<Proposal, Problem> {
     let shared = admission.shared;
     let entry = shared.cluster_entry(&request.cluster)?;
-    // Before anything is looked at, so that a change in between is noticed.
-    let slot = shared.store.revision_of(&Key::slot(&request.cluster));
+    // Read first, so that a concurrent change makes the transaction fail.
+    let lock_revision = shared.store.revision_of(&Key::slot(&request.cluster));
     let record = &entry.value;
     let intent = desired::intent(record);
     let now = shared.now();
     let mut agents = shared.agents_of(record);
-    // Sessions stand for half a minute when the power of their machines is gone.
+    // A session stays open for half a minute after its machine loses power.
     pace::disconnect_silent(&mut agents, &intent, now);
     let facts = facts_from(shared, record, &intent, &agents, now)?;
     let without: BTreeSet<NodeName> = request.without.iter().cloned().map(NodeName).collect();
     if let Some(recovery) = resumed(record, request, &facts, &without) {
         let plan = PlanRecoveryResponse {
-            warnings: vec!["a recovery that has begun is gone on with".to_owned()],
+            warnings: vec!["this resumes a recovery that has already started".to_owned()],
             ..Default::default()
         };
         let recovery = Some(recovery);
         return Ok(Proposal {
             entry,
-            slot,
+            lock_revision,
             recovery,
             plan,
         });
     }
     let mut refusals: Vec<Problem> = conflict(admission, record, &facts).into_iter().collect();
     let survey = precheck::survey(shared, record, &facts, &without);
-    let wanted = Wanted {
+    let requested = Wanted {
         member: &request.from_member,
         snapshot: &request.snapshot,
     };
     if refusals.is_empty() {
-        refusals = survey.refusals(&wanted);
+        refusals = survey.refusals(&requested);
     }
-    let source = survey.source(&wanted);
+    let source = survey.source(&requested);
     let source = source.filter(|_| refusals.is_empty());
-    let snapshot = source.and_then(|it| it.snapshot(wanted.snapshot).cloned());
+    let snapshot = source.and_then(|it| it.snapshot(requested.snapshot).cloned());
     let recovery = source.map(|source| Recovery {
         id: shared.new_id().to_string(),
         node: NodeName(source.name.clone()),
         snapshot: snapshot.as_ref().map(|it| it.id.clone()),
-        gone: gone(&facts, &without),
-        expendable: &without - &gone(&facts, &without),
+        gone: disconnected(&facts, &without),
+        expendable: &without - &disconnected(&facts, &without),
         stopped: BTreeSet::new(),
         made: false,
     });
@@ -133,10 +133,10 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
     let mut warnings = Vec::new();
     if let Some(recovery) = &recovery {
         warnings = match &snapshot {
-            Some(snapshot) => back_to(&survey, snapshot),
-            None => vec![unapplied(recovery, applied)],
+            Some(snapshot) => snapshot_warnings(&survey, snapshot),
+            None => vec![lost_writes_warning(recovery, applied)],
         };
-        warnings.extend(given_up(&survey, recovery));
+        warnings.extend(side_effect_warnings(&survey, recovery));
     }
     let plan = PlanRecoveryResponse {
         applied_index: applied.unwrap_or_default(),
@@ -148,20 +148,20 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
     };
     Ok(Proposal {
         entry,
-        slot,
+        lock_revision,
         recovery,
         plan,
     })
 }
 
-/// A machine that still answers is reset and joins anew; only one that does not is taken out.
-fn gone(facts: &Facts, without: &BTreeSet<NodeName>) -> BTreeSet<NodeName> {
-    let away = without.iter().filter(|it| !facts.node(it).connected);
-    away.cloned().collect()
+/// Only these machines in `--without` are removed. One that is still connected is reset and joins again.
+fn disconnected(facts: &Facts, without: &BTreeSet<NodeName>) -> BTreeSet<NodeName> {
+    let nodes = without.iter().filter(|it| !facts.node(it).connected);
+    nodes.cloned().collect()
 }
 
-/// The recovery under way. More machines may be said to be gone later; another source is another recovery, unless the cluster of one
-/// was made.
+/// Returns the active recovery if the request resumes it, with any further machines that are declared lost. A different source starts
+/// a new recovery, unless the single-member cluster already exists.
 fn resumed(
     record: &ClusterRecord,
     request: &RecoveryRequest,
@@ -169,79 +169,84 @@ fn resumed(
     without: &BTreeSet<NodeName>,
 ) -> Option<Recovery> {
     let recovery = record.active.recovery().cloned()?;
-    let named = request.from_member.is_empty() || request.from_member == recovery.node.0;
-    let same = request.snapshot.is_empty() || recovery.snapshot.as_ref() == Some(&request.snapshot);
-    let given_up = without.contains(&recovery.node);
-    if !recovery.made && (!named || !same || given_up) {
+    let same_member = request.from_member.is_empty() || request.from_member == recovery.node.0;
+    let same_snapshot =
+        request.snapshot.is_empty() || recovery.snapshot.as_ref() == Some(&request.snapshot);
+    let source_lost = without.contains(&recovery.node);
+    if !recovery.made && (!same_member || !same_snapshot || source_lost) {
         return None;
     }
-    let mut named = without.clone();
-    named.remove(&recovery.node);
-    named.retain(|it| record.spec.node(&it.0).is_some());
-    let gone = &recovery.gone | &gone(facts, &named);
+    let mut declared_lost = without.clone();
+    declared_lost.remove(&recovery.node);
+    declared_lost.retain(|it| record.spec.node(&it.0).is_some());
+    let gone = &recovery.gone | &disconnected(facts, &declared_lost);
     Some(Recovery {
-        expendable: &recovery.expendable | &(&named - &gone),
+        expendable: &recovery.expendable | &(&declared_lost - &gone),
         gone,
         ..recovery
     })
 }
 
-/// Whatever needs a quorum to go on is given up with it: a join, a removal, new certificates. A change of the endpoint is turned round
-/// first.
+/// A recovery abandons the operations that need a quorum: a join, a removal or a certificate update. An endpoint rotation must be
+/// rolled back first.
 fn conflict(admission: &Admission<'_>, record: &ClusterRecord, facts: &Facts) -> Option<Problem> {
     let name = &record.name;
-    let founding = facts.change.as_ref().map(|it| it.kind) == Some(ChangeKind::Found);
-    if founding || record.founder.is_none() {
+    let bootstrapping = facts.change.as_ref().map(|it| it.kind) == Some(ChangeKind::Found);
+    if bootstrapping || record.founder.is_none() {
         return Some(refusals::unformed(name));
     }
     let active = (admission.current)(record).filter(|it| !it.yields_to_recovery())?;
     active.conflict(record)
 }
 
-fn unapplied(recovery: &Recovery, applied: Option<u64>) -> String {
+fn lost_writes_warning(recovery: &Recovery, applied: Option<u64>) -> String {
     let node = &recovery.node;
     match applied {
         Some(applied) => {
             format!("writes that {node} has not applied (those after index {applied}) are lost")
         }
-        None => format!("{node} does not tell what it has applied; writes that it lacks are lost"),
+        None => format!(
+            "{node} does not report its applied index; writes that it has not applied are lost"
+        ),
     }
 }
 
-/// What a snapshot does not hold.
-fn back_to(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String> {
-    let (of, last) = (snapshot.revision, survey.last_revision());
+/// Warns about the writes that the snapshot does not contain.
+fn snapshot_warnings(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String> {
+    let (restored, last) = (snapshot.revision, survey.last_revision());
     let lost = match last {
-        0 => "how many these are is not known: no member has told its revision since this coordinator started".to_owned(),
-        last if last <= of => "as far as is known there are none".to_owned(),
-        last => format!("{} revisions, of {last} that are known of", last - of),
+        0 => "their number is unknown, because no member has reported its revision since this coordinator started".to_owned(),
+        last if last <= restored => "none are known".to_owned(),
+        last => format!("{} revisions, up to the last known revision {last}", last - restored),
     };
-    let mut warnings = vec![format!("all writes after revision {of} are lost: {lost}")];
+    let mut warnings = vec![format!(
+        "all writes after revision {restored} are lost: {lost}"
+    )];
     if let MemberList::Known(_) = survey.facts.etcd.list {
         warnings.push(
-            "the cluster has its quorum and serves: it goes back although nothing forces it to"
+            "the cluster has quorum and is serving; restoring the snapshot discards its current data"
                 .to_owned(),
         );
     }
     warnings
 }
 
-fn given_up(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String> {
+fn side_effect_warnings(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(change) = &survey.facts.change
         && survey.record.active.recovery().is_none()
     {
         warnings.push(format!(
-            "the membership change of {} is given up",
+            "the membership change of {} is abandoned",
             change.node
         ));
     }
-    if let Some(leaving) = survey.record.active.removal() {
-        warnings.push(format!("the removal of {} is given up", leaving.node));
+    if let Some(removal) = survey.record.active.removal() {
+        warnings.push(format!("the removal of {} is abandoned", removal.node));
     }
-    for gone in &recovery.gone {
+    for node in &recovery.gone {
         warnings.push(format!(
-            "{gone} must never run again as it was: with others like it, it would serve the old cluster beside the new one"
+            "{node} must never start again with its old data: with other lost members, it could serve the old cluster beside the new one"
         ));
     }
     warnings

@@ -9,35 +9,35 @@ use crate::store::Key;
 use quorate_planner::model::{ActiveOperation, NodeName, Recovery};
 use quorate_proto::v1::Problem;
 
-/// A session outlasts its machine by some seconds, so a machine that the operator named as lost may turn out to be gone only after
-/// the recovery has begun.
+/// A session outlasts its machine by some seconds, so a machine that the operator declared lost may fall silent only after the
+/// recovery has started.
 pub async fn record_lost_nodes(
     cx: &Context,
     view: &View,
     recovery: &Recovery,
 ) -> Result<Effect, Problem> {
-    let gone = recovery.newly_gone(&view.facts, view.now);
-    if gone.is_empty() {
+    let lost = recovery.newly_gone(&view.facts, view.now);
+    if lost.is_empty() {
         return Ok(Effect::Unchanged);
     }
     let mut recovery = recovery.clone();
-    recovery.gone.extend(gone.iter().cloned());
+    recovery.gone.extend(lost.iter().cloned());
     let record = view.record.with(ActiveOperation::Recovery(recovery));
     cx.write(view, &record, "recovery-node-gone").await?;
-    for node in gone {
-        let line = "was named with --without and no longer answers: it is taken out of the cluster and must never run again as it was";
+    for node in lost {
+        let line = "is listed in --without and no longer responds: it is removed from the cluster and must never start again with its old data";
         cx.log(view, &node.0, line);
     }
     Ok(Effect::Changed)
 }
 
-/// The cluster of one is seen to serve. Each part may be done again: a crash in between leaves the word in the record.
+/// Runs once the single-member cluster is serving. It is idempotent, because the recovery stays in the record after a crash.
 pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Result<Effect, Problem> {
     let who = view.ordered_by();
     let agents = cx.shared.agents.clone();
-    for gone in &recovery.gone {
-        if let Some(agent) = agents.get(&gone.0).filter(|agent| !agent.revoked) {
-            agents.revoke(who, &gone.0, &agent.node_id).await?;
+    for node in &recovery.gone {
+        if let Some(agent) = agents.get(&node.0).filter(|agent| !agent.revoked) {
+            agents.revoke(who, &node.0, &agent.node_id).await?;
         }
     }
     let record = recovered_record(view.record.idle(), recovery);
@@ -46,38 +46,42 @@ pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Resul
         "recovered",
         format!("{}: from {}", record.name, recovery.node),
     );
-    let of_gone = |name: &str| recovery.gone.contains(&NodeName(name.to_owned()));
-    for pending in view.pending.values().filter(|it| of_gone(&it.on)) {
+    let is_lost = |name: &str| recovery.gone.contains(&NodeName(name.to_owned()));
+    for pending in view.pending.values().filter(|it| is_lost(&it.on)) {
         transaction = transaction.delete(Key::order(&cx.cluster, &pending.order.id));
     }
-    for gone in &recovery.gone {
-        transaction = transaction.delete(Key::finding(&cx.cluster, &gone.0));
+    for node in &recovery.gone {
+        transaction = transaction.delete(Key::finding(&cx.cluster, &node.0));
     }
     cx.commit(transaction).await?;
-    // What failed before was of a cluster that is no more.
+    // Earlier step failures belong to the old cluster.
     cx.troubles.clear();
-    cx.log(view, &recovery.node.0, "is the only member; others join it");
+    cx.log(
+        view,
+        &recovery.node.0,
+        "is now the only etcd member; the other survivors will join it",
+    );
     Ok(Effect::Changed)
 }
 
 fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRecord {
-    let gone = |name: &String| recovery.gone.contains(&NodeName(name.clone()));
+    let is_lost = |name: &String| recovery.gone.contains(&NodeName(name.clone()));
 
     record.revision += 1;
     record.founder = Some(recovery.node.0.clone());
-    record.spec.nodes.retain(|it| !gone(&it.config.name));
-    record.retired.retain(|it| !gone(it));
-    record.behind.retain(|it| !gone(it));
+    record.spec.nodes.retain(|it| !is_lost(&it.config.name));
+    record.retired.retain(|it| !is_lost(it));
+    record.behind.retain(|it| !is_lost(it));
     let others = record.spec.members().map(|it| it.config.name.clone());
     let others: Vec<String> = others.filter(|it| *it != recovery.node.0).collect();
     record
         .dirty
-        .retain(|it| !gone(it) && *it != recovery.node.0);
-    // Their Nodes are deleted by hand, or may be younger than the data.
-    let anew = recovery.gone.iter().map(|it| &it.0).chain(&others);
+        .retain(|it| !is_lost(it) && *it != recovery.node.0);
+    // Their Node objects are deleted manually, or may be newer than the recovered data.
+    let remembered = recovery.gone.iter().map(|it| &it.0).chain(&others);
     record
         .remembered
-        .extend(anew.map(|it| (it.clone(), record.revision)));
+        .extend(remembered.map(|it| (it.clone(), record.revision)));
     record.dirty.extend(others);
     record
 }

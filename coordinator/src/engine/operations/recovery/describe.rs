@@ -10,18 +10,18 @@ pub fn plan(
 ) -> Result<PlanRecoveryResponse, Problem> {
     let proposal = consider(admission, request)?;
     let record = &proposal.entry.value;
-    let mut answer = PlanRecoveryResponse {
+    let mut response = PlanRecoveryResponse {
         cluster: record.name.clone(),
         revision: record.revision,
         kubernetes: record.spec.is_kubeadm(),
         ..proposal.plan
     };
     if let Some(recovery) = proposal.recovery {
-        answer.source = recovery.node.0.clone();
-        answer.lost = recovery.gone.iter().map(|it| it.0.clone()).collect();
-        let rejoins = |name: &String| *name != recovery.node.0 && !answer.lost.contains(name);
+        response.source = recovery.node.0.clone();
+        response.lost = recovery.gone.iter().map(|it| it.0.clone()).collect();
+        let rejoins = |name: &String| *name != recovery.node.0 && !response.lost.contains(name);
         let names = record.spec.members().map(|it| it.config.name.clone());
-        answer.rejoin = names.filter(rejoins).collect();
+        response.rejoin = names.filter(rejoins).collect();
     }
-    Ok(answer)
+    Ok(response)
 }

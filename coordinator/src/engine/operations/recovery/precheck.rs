@@ -7,19 +7,19 @@ use quorate_planner::safety::quorum;
 use quorate_proto::v1::{EtcdView, Problem, SnapshotInfo};
 use std::collections::BTreeSet;
 
-/// One member, as its agent shows it.
+/// One etcd member, as its agent reports it.
 pub struct Survivor {
     pub name: String,
     pub connected: bool,
-    /// Whether etcd runs; none: not told.
-    pub runs: Option<bool>,
-    /// What it has applied; none while its etcd does not tell.
+    /// Whether etcd is running, or `None` if that was not reported.
+    pub running: Option<bool>,
+    /// The applied Raft index, or `None` if etcd does not report it.
     pub applied: Option<u64>,
-    /// It has nothing that a quorum agreed on: it never joined, or is on the way.
-    pub holds_nothing: bool,
-    /// Its etcd runs, or its join was finished. A node that was only prepared has no etcd configuration to start a snapshot with.
+    /// It has no committed data, because it never joined or is still joining.
+    pub holds_no_data: bool,
+    /// Its etcd is running, or its join was finished. A node that was only prepared has no etcd configuration to start a snapshot with.
     has_etcd: bool,
-    /// Of the key space, when it told it last.
+    /// The last key space revision that it reported.
     revision: u64,
     snapshots: Vec<SnapshotInfo>,
 }
@@ -30,7 +30,7 @@ impl Survivor {
     }
 }
 
-/// What the operator has named; empty: nothing.
+/// The source that the operator requested. A field is empty if it was not given.
 pub struct Wanted<'a> {
     pub member: &'a str,
     pub snapshot: &'a str,
@@ -40,7 +40,7 @@ pub struct Survey<'a> {
     pub record: &'a ClusterRecord,
     pub facts: &'a Facts,
     pub members: Vec<Survivor>,
-    /// Voters that etcd's own members list, or else the file.
+    /// The number of voters according to etcd's members, or else according to the cluster file.
     pub voters: usize,
     pub without: &'a BTreeSet<NodeName>,
 }
@@ -73,12 +73,12 @@ pub fn survey<'a>(
             let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.node.0 == name);
             Survivor {
                 connected: known.connected,
-                runs: match known.etcd_running {
+                running: match known.etcd_running {
                     Observed::Unknown => None,
-                    Observed::Known(runs) => Some(runs),
+                    Observed::Known(running) => Some(running),
                 },
                 applied: etcd.map(|etcd| etcd.applied_index),
-                holds_nothing: clean || joins || etcd.is_some_and(|etcd| etcd.learner),
+                holds_no_data: clean || joins || etcd.is_some_and(|etcd| etcd.learner),
                 has_etcd: etcd.is_some()
                     || known
                         .marks
@@ -90,7 +90,7 @@ pub fn survey<'a>(
             }
         })
         .collect();
-    let in_file = members.iter().filter(|it| !it.holds_nothing).count();
+    let in_file = members.iter().filter(|it| !it.holds_no_data).count();
     Survey {
         record,
         facts,
@@ -101,79 +101,83 @@ pub fn survey<'a>(
 }
 
 impl Survey<'_> {
-    fn is_without(&self, member: &Survivor) -> bool {
+    fn is_excluded(&self, member: &Survivor) -> bool {
         self.without.contains(&NodeName(member.name.clone()))
     }
 
-    /// Those whose data could become the cluster's.
+    /// The members whose data the cluster could be recovered from.
     fn candidates(&self) -> impl Iterator<Item = &Survivor> {
-        let whole = |it: &&Survivor| it.connected && !it.holds_nothing && !self.is_without(it);
-        self.members.iter().filter(whole)
+        let usable = |it: &&Survivor| it.connected && !it.holds_no_data && !self.is_excluded(it);
+        self.members.iter().filter(usable)
     }
 
-    /// The newest that is known of, snapshots included; 0: none.
+    /// The highest known revision of any member or snapshot, or 0 if none is known.
     pub fn last_revision(&self) -> u64 {
-        let told = self.members.iter().map(|it| it.revision);
+        let reported = self.members.iter().map(|it| it.revision);
         let saved = self.members.iter().flat_map(|it| &it.snapshots);
-        let all = told.chain(saved.map(|it| it.revision));
+        let all = reported.chain(saved.map(|it| it.revision));
         all.max().unwrap_or_default()
     }
 
-    /// Who is named or holds the snapshot; else the survivor that has applied most.
-    pub fn source(&self, wanted: &Wanted<'_>) -> Option<&Survivor> {
-        let named = |it: &&Survivor| wanted.member.is_empty() || it.name == wanted.member;
-        if !wanted.snapshot.is_empty() {
-            let holds = |it: &&Survivor| it.snapshot(wanted.snapshot).is_some();
+    /// The requested member or a holder of the requested snapshot. The default is the survivor with the highest applied index.
+    pub fn source(&self, requested: &Wanted<'_>) -> Option<&Survivor> {
+        let named = |it: &&Survivor| requested.member.is_empty() || it.name == requested.member;
+        if !requested.snapshot.is_empty() {
+            let holds = |it: &&Survivor| it.snapshot(requested.snapshot).is_some();
             // A reset keeps snapshots, so a node that has yet to join again may hold one. It is used only if it is named.
-            let able = |it: &&Survivor| it.has_etcd || !wanted.member.is_empty();
-            return self.candidates().filter(named).filter(able).find(holds);
+            let can_restore = |it: &&Survivor| it.has_etcd || !requested.member.is_empty();
+            return self
+                .candidates()
+                .filter(named)
+                .filter(can_restore)
+                .find(holds);
         }
-        if !wanted.member.is_empty() {
+        if !requested.member.is_empty() {
             return self.candidates().find(named);
         }
-        let telling = self.candidates().filter(|it| it.applied.is_some());
-        // The first of the file among equals.
-        telling.reduce(|best, it| if it.applied > best.applied { it } else { best })
+        let reporting = self.candidates().filter(|it| it.applied.is_some());
+        // On a tie, the first in the cluster file wins.
+        reporting.reduce(|best, it| if it.applied > best.applied { it } else { best })
     }
 
-    pub fn refusals(&self, wanted: &Wanted<'_>) -> Vec<Problem> {
-        let back = !wanted.snapshot.is_empty();
-        // Data that is bad is bad on all of them.
-        let quorum = self.quorum().filter(|_| !back);
+    pub fn refusals(&self, requested: &Wanted<'_>) -> Vec<Problem> {
+        let from_snapshot = !requested.snapshot.is_empty();
+        // A snapshot may be restored despite a quorum, because bad data is replicated to every member.
+        let quorum = self.quorum_refusal().filter(|_| !from_snapshot);
         let mut problems: Vec<Problem> = quorum.into_iter().collect();
-        problems.extend(self.reachability());
+        problems.extend(self.reachability_refusals());
         if problems.is_empty() {
-            problems.extend(match back {
-                true => self.holder(wanted).into_iter().collect(),
-                false => self.choice(wanted),
+            problems.extend(match from_snapshot {
+                true => self.snapshot_refusal(requested).into_iter().collect(),
+                false => self.source_refusals(requested),
             });
         }
         problems
     }
 
-    /// A member that holds the snapshot.
-    fn holder(&self, wanted: &Wanted<'_>) -> Option<Problem> {
-        if self.source(wanted).is_some() {
+    /// Refuses unless a usable member holds the snapshot.
+    fn snapshot_refusal(&self, requested: &Wanted<'_>) -> Option<Problem> {
+        if self.source(requested).is_some() {
             return None;
         }
-        let holds = |it: &&Survivor| it.snapshot(wanted.snapshot).is_some();
+        let holds = |it: &&Survivor| it.snapshot(requested.snapshot).is_some();
         let holders: Vec<&str> = (self.members.iter().filter(holds))
             .map(|it| it.name.as_str())
             .collect();
         let because = match holders.as_slice() {
             [] => "no member has reported it".to_owned(),
             names => format!(
-                "{} holds it: away, not joined, or not to be used",
+                "the members that hold it ({}) are unreachable, not joined, or excluded by --without or --from-member",
                 names.join(", ")
             ),
         };
-        let what = match wanted.member {
-            "" => "no member that is left holds this snapshot".to_owned(),
-            member => format!("{member} does not hold this snapshot, or is no member that is left"),
+        let what = match requested.member {
+            "" => "no surviving member holds this snapshot".to_owned(),
+            member => format!("{member} does not hold this snapshot, or is not a surviving member"),
         };
         Some(
             Problem::new("missing-snapshot", what)
-                .at(wanted.snapshot)
+                .at(requested.snapshot)
                 .because(because)
                 .next(format!(
                     "quorate snapshot list --cluster {}",
@@ -186,15 +190,15 @@ impl Survey<'_> {
         Problem::new(code, what).at(self.record.name.clone())
     }
 
-    /// Only what is lost may be given up.
-    fn quorum(&self) -> Option<Problem> {
+    /// Refuses unless the quorum is really lost.
+    fn quorum_refusal(&self) -> Option<Problem> {
         let name = &self.record.name;
         match &self.facts.etcd.list {
             MemberList::Known(_) => {
-                let what = "etcd has its quorum: its members agree on who they are".to_owned();
+                let what = "etcd has quorum: its members agree on the member list".to_owned();
                 return Some(
                     self.refused("refused-quorum", what)
-                        .next("take dead members out: quorate node remove NODE --dead"),
+                        .next("remove dead members instead: quorate node remove NODE --dead"),
                 );
             }
             MemberList::Conflict(detail) => {
@@ -206,42 +210,42 @@ impl Survey<'_> {
             }
             MemberList::Unknown => {}
         }
-        let running = |it: &&Survivor| it.runs == Some(true) && !it.holds_nothing;
+        let running = |it: &&Survivor| it.running == Some(true) && !it.holds_no_data;
         let running = self.members.iter().filter(running).count();
         let needed = quorum::quorum(self.voters);
         (running >= needed).then(|| {
             self.refused(
                 "refused-quorum",
                 format!(
-                    "{running} of {} voters run, and {needed} are a quorum",
+                    "{running} of {} etcd voters are running, and the quorum is {needed}",
                     self.voters
                 ),
             )
-            .because("they do not reach each other, or elect a leader just now")
+            .because("they cannot reach each other, or are electing a leader")
             .next(format!(
-                "quorate check {name}; then mend the network between them"
+                "quorate check {name}; then repair the network between them"
             ))
         })
     }
 
-    /// Every copy is looked at, or given up by the operator's word, which has to be so.
-    fn reachability(&self) -> Vec<Problem> {
+    /// Every member must either report its state or be listed in `--without`. A listed member must not be running etcd.
+    fn reachability_refusals(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for named in self.without {
             if !self.members.iter().any(|it| it.name == named.0) {
-                let what = format!("{named} is no member of {}", self.record.name);
-                let next = format!("quorate status {} names its members", self.record.name);
+                let what = format!("{named} is not an etcd member of {}", self.record.name);
+                let next = format!("list the members: quorate status {}", self.record.name);
                 let problem = Problem::new("not-found-node", what).at(named.to_string());
                 problems.push(problem.next(next));
             }
         }
         for member in &self.members {
             let name = &member.name;
-            let because = "what it holds may be newer than what others hold";
-            let gone = format!("if it is lost for good: --without {name}");
-            match (self.is_without(member), member.connected, member.runs) {
+            let because = "its data may be newer than that of the other members";
+            let if_lost = format!("if it is permanently lost, add --without {name}");
+            match (self.is_excluded(member), member.connected, member.running) {
                 (true, true, Some(true) | None) => problems.push(
-                    Problem::new("refused-alive", format!("{name} is alive: its etcd may run"))
+                    Problem::new("refused-alive", format!("{name} is connected, and its etcd may be running"))
                         .at(name.clone())
                         .because(because)
                         .next(format!(
@@ -252,12 +256,12 @@ impl Survey<'_> {
                     Problem::new("refused-away", format!("{name} cannot be reached"))
                         .at(name.clone())
                         .because(because)
-                        .next(format!("bring it up and wait for its agent; {gone}")),
+                        .next(format!("bring it up and wait for its agent; {if_lost}")),
                 ),
                 (false, true, None) => problems.push(
-                    Problem::new("refused-unknown", format!("{name} has not told what it runs"))
+                    Problem::new("refused-unknown", format!("{name} has not reported whether its etcd is running"))
                         .at(name.clone())
-                        .next("ask again in a moment"),
+                        .next("retry in a moment"),
                 ),
                 (true, ..) | (false, true, Some(_)) => {}
             }
@@ -265,24 +269,24 @@ impl Survey<'_> {
         problems
     }
 
-    /// Whether nobody else may hold more.
-    fn choice(&self, wanted: &Wanted<'_>) -> Vec<Problem> {
-        let (cluster, named) = (&self.record.name, wanted.member);
+    /// Refuses if there is no source, or if another member may have newer data.
+    fn source_refusals(&self, requested: &Wanted<'_>) -> Vec<Problem> {
+        let (cluster, named) = (&self.record.name, requested.member);
         let from_snapshot = format!(
             "quorate snapshot list --cluster {cluster}; quorate recover --cluster {cluster} --snapshot ID"
         );
-        let Some(source) = self.source(wanted) else {
+        let Some(source) = self.source(requested) else {
             let what = match (named, self.candidates().count()) {
-                ("", 0) => "no member is left whose data could be used".to_owned(),
-                ("", _) => "no member that is left tells what it has applied".to_owned(),
-                (named, _) => format!("{named} is no member whose data could be used"),
+                ("", 0) => "no surviving member has usable data".to_owned(),
+                ("", _) => "no surviving member reports its applied index".to_owned(),
+                (named, _) => format!("{named} is not a surviving member with usable data"),
             };
             let next = match (named, self.candidates().next()) {
                 ("", Some(first)) => format!(
-                    "name one, and the others with --without: quorate recover --cluster {cluster} --from-member {}",
+                    "choose one, and list the others in --without: quorate recover --cluster {cluster} --from-member {}",
                     first.name
                 ),
-                (_, Some(first)) => format!("one that could: {}", first.name),
+                (_, Some(first)) => format!("choose another member: --from-member {}", first.name),
                 (_, None) => from_snapshot,
             };
             return vec![self.refused("refused-no-survivor", what).next(next)];
@@ -291,11 +295,11 @@ impl Survey<'_> {
         for other in self.candidates().filter(|it| it.name != source.name) {
             let name = &other.name;
             match (source.applied, other.applied) {
-                (Some(own), Some(more)) if more > own => problems.push(
+                (Some(own), Some(newer)) if newer > own => problems.push(
                     self.refused(
                         "refused-better-copy",
                         format!(
-                            "{name} holds more: it has applied {more}, {} {own}",
+                            "{name} has newer data: its applied index is {newer}, and that of {} is {own}",
                             source.name
                         ),
                     )
@@ -304,17 +308,17 @@ impl Survey<'_> {
                 (None, Some(_)) => problems.push(
                     self.refused(
                         "refused-better-copy",
-                        format!("{} does not tell what it has applied, {name} does", source.name),
+                        format!("{} does not report its applied index, but {name} does", source.name),
                     )
                     .next(format!("recover from it: --from-member {name}")),
                 ),
                 (_, None) => problems.push(
                     self.refused(
                         "refused-better-copy",
-                        format!("{name} may hold more: its etcd does not tell"),
+                        format!("{name} may have newer data: its etcd does not report its applied index"),
                     )
                     .next(format!(
-                        "on {name}: systemctl restart etcd; if what it holds is lost: --without {name}"
+                        "on {name}: systemctl restart etcd; if its data is lost, add --without {name}"
                     )),
                 ),
                 (Some(_), Some(_)) => {}

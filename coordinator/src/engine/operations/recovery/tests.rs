@@ -1,4 +1,4 @@
-//! Recoveries over a small world, in virtual time.
+//! Tests recoveries against fake nodes, in virtual time.
 
 mod snapshots;
 
@@ -13,8 +13,8 @@ use std::time::Duration;
 
 const WHO: &str = "admin/test";
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
-/// Until silence is noticed.
-const NOTICED: Duration = Duration::from_secs(60);
+/// Long enough for a silent node to count as unreachable.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn file(members: &[&str]) -> String {
     "name: c\ndistribution: etcd\nnodes:\n".to_owned() + &etcd_nodes(members)
@@ -28,7 +28,7 @@ async fn power_off(world: &World, nodes: &[&str]) {
     for node in nodes {
         world.state().nodes.get_mut(*node).expect("node").alive = false;
     }
-    tokio::time::sleep(NOTICED).await;
+    tokio::time::sleep(SILENCE_TIMEOUT).await;
 }
 
 fn request(from: &str, without: &[&str]) -> RecoveryRequest {
@@ -40,7 +40,7 @@ fn request(from: &str, without: &[&str]) -> RecoveryRequest {
     }
 }
 
-/// The codes of the plan's refusals; what is begun is refused alike.
+/// Returns the codes of the plan's refusals, and asserts that starting the recovery is refused too.
 async fn refused(engine: &Engine, request: RecoveryRequest) -> Vec<String> {
     let plan = engine.plan_recovery(WHO, request.clone()).await;
     let codes: Vec<String> = plan
@@ -60,8 +60,8 @@ fn count(world: &World, kind: &str) -> usize {
     world.state().done.iter().filter(|it| it.1 == kind).count()
 }
 
-/// Whatever happened in between: one cluster, made once, of those that are left.
-fn whole(world: &World, engine: &Engine, members: &[&str], founder: &str) {
+/// Asserts that the cluster was bootstrapped once and recovered once, and consists of `members`.
+fn assert_recovered(world: &World, engine: &Engine, members: &[&str], source: &str) {
     assert_eq!(voters(world), members);
     assert_eq!(world.state().recovered.len(), 1);
     assert_eq!(
@@ -75,29 +75,29 @@ fn whole(world: &World, engine: &Engine, members: &[&str], founder: &str) {
         .iter()
         .map(|node| node.config.name.clone());
     assert_eq!(names.collect::<Vec<_>>(), members);
-    assert_eq!(record.founder.as_deref(), Some(founder));
+    assert_eq!(record.founder.as_deref(), Some(source));
     assert!(record.formed && record.active.recovery().is_none() && record.dirty.is_empty());
     assert!(engine.shared.slot("c").expect("store").is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_survivor_carries_on_and_new_machines_join() {
+async fn recovers_from_the_last_survivor_and_new_machines_join() {
     let (world, _store, engine) = formed(&THREE).await;
     power_off(&world, &["n2", "n3"]).await;
     let begun = engine.recover(WHO, request("", &["n2", "n3"])).await;
     done(&engine, &begun.expect("begun").operation).await;
-    whole(&world, &engine, &["n1"], "n1");
+    assert_recovered(&world, &engine, &["n1"], "n1");
     assert_eq!(world.state().revoked, ["n2", "n3"]);
     for name in ["n4", "n5"] {
         world.enroll(name, name);
     }
     let members = ["n1", "n4", "n5"];
     converge(&engine, file(&members)).await;
-    whole(&world, &engine, &members, "n1");
+    assert_recovered(&world, &engine, &members, "n1");
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_survivors_are_stopped_first_and_join_anew() {
+async fn other_survivors_are_stopped_first_and_join_again() {
     let five = ["n1", "n2", "n3", "n4", "n5"];
     let (world, _store, engine) = formed(&five).await;
     world.state().nodes.get_mut("n5").expect("node").applied = 9;
@@ -121,14 +121,14 @@ async fn other_survivors_are_stopped_first_and_join_anew() {
         .recover(WHO, request("n5", &gone))
         .await
         .expect("begun");
-    // Asked again it is the same one.
+    // Repeating the request returns the same operation.
     let again = engine
         .recover(WHO, request("", &gone))
         .await
         .expect("begun");
     assert_eq!(begun.operation, again.operation);
     done(&engine, &begun.operation).await;
-    whole(&world, &engine, &["n4", "n5"], "n5");
+    assert_recovered(&world, &engine, &["n4", "n5"], "n5");
     let state = world.state();
     let orders: Vec<String> = state.done[before..]
         .iter()
@@ -144,9 +144,9 @@ async fn other_survivors_are_stopped_first_and_join_anew() {
     assert!(at("recover-member n5") < at("reset n4") && at("reset n4") < at("start-member n4"));
 }
 
-/// It died with the order to make a cluster of one.
+/// The source dies while it forces the single-member cluster.
 #[tokio::test(start_paused = true)]
-async fn another_survivor_takes_the_place_of_one_that_dies() {
+async fn another_survivor_replaces_a_source_that_dies() {
     let five = ["n1", "n2", "n3", "n4", "n5"];
     let (world, _store, engine) = formed(&five).await;
     power_off(&world, &["n1", "n2", "n3"]).await;
@@ -158,15 +158,15 @@ async fn another_survivor_takes_the_place_of_one_that_dies() {
     while world.state().nodes["n5"].alive {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    tokio::time::sleep(NOTICED).await;
-    let updated = request("n4", &["n1", "n2", "n3", "n5"]);
-    let begun = engine.recover(WHO, updated).await.expect("begun");
+    tokio::time::sleep(SILENCE_TIMEOUT).await;
+    let recovery = request("n4", &["n1", "n2", "n3", "n5"]);
+    let begun = engine.recover(WHO, recovery).await.expect("begun");
     done(&engine, &begun.operation).await;
-    whole(&world, &engine, &["n4"], "n4");
+    assert_recovered(&world, &engine, &["n4"], "n4");
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_given_up_that_may_be_had() {
+async fn refuses_while_the_quorum_or_newer_data_may_be_available() {
     let (world, _store, engine) = formed(&THREE).await;
     assert_eq!(refused(&engine, request("", &[])).await, ["refused-quorum"]);
     power_off(&world, &["n3"]).await;
@@ -184,8 +184,8 @@ async fn nothing_is_given_up_that_may_be_had() {
         refused(&engine, request("", &["n3"])).await,
         ["refused-away"]
     );
-    let of_another = request("", &["n2", "n3", "n9"]);
-    assert_eq!(refused(&engine, of_another).await, ["not-found-node"]);
+    let unknown_node = request("", &["n2", "n3", "n9"]);
+    assert_eq!(refused(&engine, unknown_node).await, ["not-found-node"]);
     let alive = refused(&engine, request("", &["n1", "n2", "n3"])).await;
     assert_eq!(alive, ["refused-alive"]);
     let dead = refused(&engine, request("n3", &["n2", "n3"])).await;
@@ -197,7 +197,7 @@ async fn nothing_is_given_up_that_may_be_had() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worse_copy_is_refused() {
+async fn a_source_with_older_data_is_refused() {
     let five = ["n1", "n2", "n3", "n4", "n5"];
     let (world, _store, engine) = formed(&five).await;
     world.state().nodes.get_mut("n4").expect("node").applied = 8;
@@ -207,46 +207,46 @@ async fn a_worse_copy_is_refused() {
         refused(&engine, request("n5", &gone)).await,
         ["refused-better-copy"]
     );
-    // One that does not tell may hold more, too.
+    // A member that does not report its applied index may also have newer data.
     edit_node(&world, "n4", |it| it.etcd_started = false);
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(
         refused(&engine, request("n5", &gone)).await,
         ["refused-better-copy"]
     );
-    // What it holds is lost, on the operator's word: it is reset and joins anew.
+    // The operator declares its data lost, so it is reset and joins again.
     let lost = ["n1", "n2", "n3", "n4"];
     let begun = engine
         .recover(WHO, request("n5", &lost))
         .await
         .expect("begun");
     done(&engine, &begun.operation).await;
-    whole(&world, &engine, &["n4", "n5"], "n5");
+    assert_recovered(&world, &engine, &["n4", "n5"], "n5");
 }
 
 /// Its last report said that etcd does not run, and its session has not ended yet.
 #[tokio::test(start_paused = true)]
-async fn a_machine_named_as_lost_is_not_waited_for_once_it_falls_silent() {
+async fn a_machine_declared_lost_is_not_waited_for_once_it_falls_silent() {
     let (world, _store, engine) = formed(&THREE).await;
     if let Some(node) = world.state().nodes.get_mut("n2") {
         node.etcd_started = false;
         node.dies_at = Some("stop-serving");
     }
     power_off(&world, &["n3"]).await;
-    let updated = request("", &["n2", "n3"]);
+    let recovery = request("", &["n2", "n3"]);
     let plan = engine
-        .plan_recovery(WHO, updated.clone())
+        .plan_recovery(WHO, recovery.clone())
         .await
         .expect("plan");
     assert_eq!(plan.rejoin, ["n2"], "{plan:?}");
-    let begun = engine.recover(WHO, updated).await.expect("begun");
+    let begun = engine.recover(WHO, recovery).await.expect("begun");
     done(&engine, &begun.operation).await;
-    whole(&world, &engine, &["n1"], "n1");
+    assert_recovered(&world, &engine, &["n1"], "n1");
     assert_eq!(world.state().revoked, ["n2", "n3"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_join_that_went_down_with_the_quorum_is_given_up() {
+async fn a_join_interrupted_by_the_quorum_loss_is_abandoned() {
     let two = ["n1", "n2"];
     let (world, _store, engine) = formed(&two).await;
     world.enroll("n3", "n3");
@@ -255,18 +255,18 @@ async fn a_join_that_went_down_with_the_quorum_is_given_up() {
     while world.state().nodes["n3"].alive {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // A learner is on the list, and nobody can take it off.
+    // The learner stays in the member list, because removing it needs a quorum.
     world.state().nodes.get_mut("n2").expect("node").alive = false;
-    tokio::time::sleep(NOTICED).await;
+    tokio::time::sleep(SILENCE_TIMEOUT).await;
     assert!(engine.shared.slot("c").expect("store").is_some());
     let begun = engine.recover(WHO, request("", &["n2", "n3"])).await;
     done(&engine, &begun.expect("begun").operation).await;
     assert_eq!(end(&engine, &joining).await.state.word(), "superseded");
-    whole(&world, &engine, &["n1"], "n1");
+    assert_recovered(&world, &engine, &["n1"], "n1");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_that_went_down_with_the_quorum_is_given_up() {
+async fn a_renewal_blocked_by_the_quorum_loss_is_abandoned() {
     let (world, _store, engine) = formed(&THREE).await;
     power_off(&world, &["n2", "n3"]).await;
     let renewal = RenewClusterCertificatesRequest {
@@ -277,11 +277,11 @@ async fn a_renewal_that_went_down_with_the_quorum_is_given_up() {
     renewal.expect("begun");
     let begun = engine.recover(WHO, request("", &["n2", "n3"])).await;
     done(&engine, &begun.expect("begun").operation).await;
-    whole(&world, &engine, &["n1"], "n1");
+    assert_recovered(&world, &engine, &["n1"], "n1");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_coordinator_dies_after_every_order() {
+async fn the_recovery_finishes_after_a_coordinator_crash_at_any_order() {
     for kind in [
         "stop-serving",
         "recover-member",
@@ -298,53 +298,53 @@ async fn the_coordinator_dies_after_every_order() {
         while count(&world, kind) == before {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        // Before it has taken the result.
+        // Stop the engine before it has processed the result.
         engine.stop();
         tokio::time::sleep(Duration::from_secs(1)).await;
         let engine = start(&world, &store);
         let events = world.state().events.clone().expect("events");
         for node in ["n4", "n5"] {
-            let back = AgentEvent::Connected(node.to_owned(), Default::default());
-            events.send(back).await.expect("engine");
+            let event = AgentEvent::Connected(node.to_owned(), Default::default());
+            events.send(event).await.expect("engine");
         }
         done(&engine, &begun).await;
-        whole(&world, &engine, &["n4", "n5"], "n5");
+        assert_recovered(&world, &engine, &["n4", "n5"], "n5");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_recovery_is_gone_on_with_and_holds_all_else_up() {
+async fn a_failed_recovery_blocks_other_operations_and_can_be_resumed() {
     let (world, _store, engine) = formed(&THREE).await;
     power_off(&world, &["n2", "n3"]).await;
     world.state().refused.insert("recover-member");
-    let updated = request("", &["n2", "n3"]);
-    let begun = engine.recover(WHO, updated.clone()).await.expect("begun");
+    let recovery = request("", &["n2", "n3"]);
+    let begun = engine.recover(WHO, recovery.clone()).await.expect("begun");
     let record = end(&engine, &begun.operation).await;
     assert_eq!(record.state.word(), "failed");
     let busy = apply(&engine, file(&["n1"])).await.expect_err("busy");
     assert_eq!(busy.code, "refused-busy", "{busy}");
     world.state().refused.clear();
-    let again = engine.recover(WHO, updated).await.expect("begun");
+    let again = engine.recover(WHO, recovery).await.expect("begun");
     assert_ne!(again.operation, begun.operation);
     done(&engine, &again.operation).await;
-    whole(&world, &engine, &["n1"], "n1");
+    assert_recovered(&world, &engine, &["n1"], "n1");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kubernetes_cluster_is_recovered_alike() {
+async fn a_kubernetes_cluster_is_recovered_the_same_way() {
     let (world, store, engine) = formed(&THREE).await;
     let mut record = engine.shared.cluster("c").expect("store").expect("cluster");
     record.spec.cluster.distribution = Distribution::Kubeadm as i32;
     let put = crate::store::Transaction::new().put(crate::store::Key::cluster("c"), &record);
     store.commit(put).await.expect("store");
     power_off(&world, &["n2", "n3"]).await;
-    let updated = request("", &["n2", "n3"]);
+    let recovery = request("", &["n2", "n3"]);
     let plan = engine
-        .plan_recovery(WHO, updated.clone())
+        .plan_recovery(WHO, recovery.clone())
         .await
         .expect("plan");
     assert!(plan.kubernetes && plan.refusals.is_empty(), "{plan:?}");
-    let begun = engine.recover(WHO, updated).await.expect("begun");
+    let begun = engine.recover(WHO, recovery).await.expect("begun");
     done(&engine, &begun.operation).await;
-    whole(&world, &engine, &["n1"], "n1");
+    assert_recovered(&world, &engine, &["n1"], "n1");
 }

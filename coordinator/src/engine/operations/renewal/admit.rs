@@ -12,22 +12,28 @@ pub async fn begin(
     request: &RenewClusterCertificatesRequest,
 ) -> Result<ApplyResponse, Problem> {
     let entry = admission.idle(&request.cluster)?;
-    let members: BTreeSet<String> = entry
+    let control_planes: BTreeSet<String> = entry
         .value
         .spec
         .members()
         .map(|it| it.config.name.clone())
         .collect();
-    if let Some(other) = request.nodes.iter().find(|name| !members.contains(*name)) {
+    if let Some(node) = request
+        .nodes
+        .iter()
+        .find(|name| !control_planes.contains(*name))
+    {
         return Err(Problem::new(
             "invalid-node",
-            format!("{other} has no certificates that are renewed here"),
+            format!("{node} is not a control plane of {}", request.cluster),
         )
-        .because("only members have; a kubelet renews its own certificate by itself")
+        .because(
+            "only control plane certificates are renewed; a kubelet renews its own certificate",
+        )
         .next(format!("quorate certificates {}", request.cluster)));
     }
     let nodes = if request.nodes.is_empty() {
-        members
+        control_planes
     } else {
         request.nodes.iter().cloned().collect()
     };

@@ -11,7 +11,7 @@ use quorate_planner::model::{ActiveOperation, Rotation, Stage};
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 
-/// The longest soak: beyond it somebody has mixed up units.
+/// A longer soak is most likely a mistake in the unit.
 const MAX_SOAK_SECONDS: u32 = 7 * 24 * 3600;
 
 pub fn is_current_endpoint(
@@ -19,22 +19,22 @@ pub fn is_current_endpoint(
     request: &RotateEndpointRequest,
 ) -> Result<bool, Problem> {
     let target = validate::target(record, request.to.as_ref())?;
-    let present = desired::address(record.spec.cluster.endpoint.as_ref());
-    Ok(record.active.rotation().is_none() && present == target)
+    let current = desired::address(record.spec.cluster.endpoint.as_ref());
+    Ok(record.active.rotation().is_none() && current == target)
 }
 
-/// The rotation that is asked for: a new one, or the one under way if it has the same target.
+/// Returns the active rotation if it has the requested target, and otherwise a new one.
 pub fn wanted_rotation(
     admission: &Admission<'_>,
     request: &RotateEndpointRequest,
 ) -> Result<(Entry<ClusterRecord>, Rotation), Problem> {
     let entry = admission.shared.cluster_entry(&request.cluster)?;
     let target = validate::target(&entry.value, request.to.as_ref())?;
-    if let Some(under_way) = entry.value.active.rotation()
-        && under_way.target == target
-        && under_way.other.is_some()
+    if let Some(active) = entry.value.active.rotation()
+        && active.target == target
+        && active.other.is_some()
     {
-        let rotation = under_way.clone();
+        let rotation = active.clone();
         return Ok((entry, rotation));
     }
     let entry = admission.idle(&request.cluster)?;
@@ -42,18 +42,18 @@ pub fn wanted_rotation(
     if request.soak_seconds > MAX_SOAK_SECONDS {
         return Err(Problem::new(
             "invalid-soak",
-            format!("a soak of {} s is more than a week", request.soak_seconds),
+            format!("a soak of {} s is longer than a week", request.soak_seconds),
         )
-        .next("give --soak 7d or less"));
+        .next("use --soak 7d or less"));
     }
-    let members = || record.spec.members();
-    let to_member = members().any(|node| node.config.address == target.host);
-    let balancers = record
+    let control_planes = || record.spec.members();
+    let to_control_plane = control_planes().any(|node| node.config.address == target.host);
+    let has_balancers = record
         .spec
         .nodes
         .iter()
         .any(|node| node.config.load_balancer);
-    let external = request.external || !(to_member || balancers);
+    let external = request.external || !(to_control_plane || has_balancers);
     if !external && let Some(problem) = validate::port_taken(record, &target) {
         return Err(problem);
     }
@@ -94,7 +94,7 @@ pub async fn rotate(
     .await
 }
 
-/// What the operator said yes to is what begins.
+/// Refuses the request if the cluster has changed since the operator confirmed the plan.
 fn check_revision(record: &ClusterRecord, expected: u64) -> Result<(), Problem> {
     if expected == 0 || expected == record.revision {
         return Ok(());
@@ -102,13 +102,13 @@ fn check_revision(record: &ClusterRecord, expected: u64) -> Result<(), Problem> 
     Err(Problem::new(
         "refused-conflict",
         format!(
-            "the cluster is at revision {}, the plan was made at {expected}",
+            "the cluster is at revision {}, but the plan was made at revision {expected}",
             record.revision
         ),
     )
     .at(&record.name)
-    .because("somebody else changed the cluster meanwhile")
-    .next("the same command again: it shows the plan as it is now"))
+    .because("the cluster was changed after the plan was made")
+    .next("run the command again to see the current plan"))
 }
 
 pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {
@@ -116,7 +116,7 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
     let Some(rotation) = entry.value.active.rotation() else {
         return Err(Problem::new(
             "refused-no-rotation",
-            "no rotation is under way that could be rolled back",
+            "there is no endpoint rotation to roll back",
         )
         .at(cluster)
         .next(format!(
@@ -127,39 +127,39 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
         if let Some(operation) = &entry.value.operation {
             return Ok(admission::running(operation.clone()));
         }
-        // It had failed, and goes on: back still means back.
+        // Resume the failed rollback. Reversing it again would move the endpoint forward.
         return begin(admission, OperationKind::EndpointRollback, entry, |_| {}).await;
     }
-    let back = rotation.reversed().ok_or_else(|| {
+    let rollback = rotation.reversed().ok_or_else(|| {
         Problem::new(
             "refused-dropped",
             format!(
-                "certificates are losing the old name already: {}",
+                "the old address is already being removed from the certificates (stage {})",
                 rotation.stage.word()
             ),
         )
         .at(cluster)
-        .next("let it end, then rotate to the old address as to a new one")
+        .next("wait until the rotation has finished, then run quorate endpoint rotate with the old address")
     })?;
-    let alive = join_tokens::alive(&admission.shared.agents_of(&entry.value));
+    let valid_tokens = join_tokens::alive(&admission.shared.agents_of(&entry.value));
     begin(
         admission,
         OperationKind::EndpointRollback,
         entry,
         |record| {
-            if back.stage >= Stage::Switch && back.stage < Stage::Drop {
-                record.spec.cluster.endpoint = Some(desired::endpoint(&back.target));
-                record.external = back.external;
-                // Those of before the switch are right again; those since then name the address that goes now.
-                record.join_tokens = &alive - &record.join_tokens;
+            if rollback.stage >= Stage::Switch && rollback.stage < Stage::Drop {
+                record.spec.cluster.endpoint = Some(desired::endpoint(&rollback.target));
+                record.external = rollback.external;
+                // Join commands from before the switch are valid again. Later ones name the address that is now dropped.
+                record.join_tokens = &valid_tokens - &record.join_tokens;
             }
-            record.active.set(ActiveOperation::Rotation(back));
+            record.active.set(ActiveOperation::Rotation(rollback));
         },
     )
     .await
 }
 
-/// The operator's word: the rest of the soak is not waited for, nor nodes that are down if that is said too.
+/// Skips the rest of the soak. With `--without-absent`, the rotation also stops waiting for unreachable nodes.
 pub async fn drop_old(
     admission: &Admission<'_>,
     request: &DropEndpointRequest,
@@ -172,18 +172,19 @@ pub async fn drop_old(
         .rotation()
         .is_some_and(|rotation| rotation.other.is_some() && rotation.stage >= Stage::Switch);
     if !ready {
-        return Err(Problem::new(
-            "refused-no-rotation",
-            "there is no address that could be dropped now",
-        )
-        .at(request.cluster.clone())
-        .because("no rotation is under way, or not everything has moved to the new address yet")
-        .next(format!(
-            "quorate endpoint show --cluster {}",
-            request.cluster
-        )));
+        return Err(
+            Problem::new("refused-no-rotation", "there is no old address to drop")
+                .at(request.cluster.clone())
+                .because(
+                    "no rotation is in progress, or it has not switched to the new address yet",
+                )
+                .next(format!(
+                    "quorate endpoint show --cluster {}",
+                    request.cluster
+                )),
+        );
     }
-    let word = |record: &mut ClusterRecord| {
+    let skip_soak = |record: &mut ClusterRecord| {
         if let Some(mut rotation) = record.active.rotation().cloned() {
             rotation.hurry = true;
             rotation.without_absent |= request.without_absent;
@@ -191,11 +192,11 @@ pub async fn drop_old(
         }
     };
     let Some(operation) = entry.value.operation.clone() else {
-        return begin(admission, OperationKind::EndpointDrop, entry, word).await;
+        return begin(admission, OperationKind::EndpointDrop, entry, skip_soak).await;
     };
-    // The rotation under way goes on with it.
+    // The running operation picks up the change.
     let mut record = entry.value;
-    word(&mut record);
+    skip_soak(&mut record);
     let key = Key::cluster(&record.name);
     let transaction = Transaction::new()
         .unchanged(key.clone(), entry.revision)
@@ -206,7 +207,7 @@ pub async fn drop_old(
     Ok(admission::running(operation))
 }
 
-/// Nothing moves; whoever holds something else is brought back in line. Nodes that are away are left for their return.
+/// A rotation that keeps the endpoint and corrects outdated SANs and references. Unreachable nodes are updated when they return.
 pub fn repair_state(record: &ClusterRecord) -> Rotation {
     Rotation {
         target: desired::address(record.spec.cluster.endpoint.as_ref()),
@@ -237,21 +238,21 @@ pub async fn set_names(
     request: &SetNamesRequest,
 ) -> Result<ApplyResponse, Problem> {
     let entry = admission.idle(&request.cluster)?;
-    let normal = |names: &[String]| -> Result<BTreeSet<String>, Problem> {
+    let normalize_all = |names: &[String]| -> Result<BTreeSet<String>, Problem> {
         names.iter().map(|name| normalized(name)).collect()
     };
-    let (add, drop) = (normal(&request.add)?, normal(&request.drop)?);
+    let (add, drop) = (normalize_all(&request.add)?, normalize_all(&request.drop)?);
     let endpoint = desired::address(entry.value.spec.cluster.endpoint.as_ref());
     if let Some(name) = drop.iter().find(|name| **name == endpoint.host) {
         return Err(
             Problem::new("refused-name", format!("{name} is the cluster's endpoint"))
-                .next("move the endpoint first: quorate endpoint rotate"),
+                .next("move the endpoint first: quorate endpoint rotate HOST:PORT"),
         );
     }
-    if let Some(problem) = validate::kept(&entry.value, &drop) {
+    if let Some(problem) = validate::required_san(&entry.value, &drop) {
         return Err(problem);
     }
-    let present: BTreeSet<String> = entry
+    let current: BTreeSet<String> = entry
         .value
         .spec
         .cluster
@@ -259,12 +260,12 @@ pub async fn set_names(
         .iter()
         .cloned()
         .collect();
-    let wanted: BTreeSet<String> = present
+    let updated: BTreeSet<String> = current
         .union(&add)
         .filter(|it| !drop.contains(*it))
         .cloned()
         .collect();
-    if wanted == present && drop.is_empty() {
+    if updated == current && drop.is_empty() {
         return Ok(admission::nothing_to_do());
     }
     begin(
@@ -272,7 +273,7 @@ pub async fn set_names(
         OperationKind::CertificatesSetNames,
         entry,
         |record| {
-            record.spec.cluster.extra_names = wanted.into_iter().collect();
+            record.spec.cluster.extra_names = updated.into_iter().collect();
             let rotation = repair_state(record);
             let drop = drop.union(&rotation.drop).cloned().collect();
             record
@@ -289,7 +290,7 @@ fn normalized(name: &str) -> Result<String, Problem> {
         Ok(Name::Dns(host)) => Ok(host),
         Err(error) => Err(Problem::new("invalid-name", error.to_string())
             .at(name)
-            .next("name IPv4 or IPv6 addresses or DNS names")),
+            .next("use an IPv4 address, an IPv6 address or a DNS name")),
     }
 }
 
@@ -302,8 +303,8 @@ async fn begin(
     let mut record = entry.value;
     change(&mut record);
 
-    let known = Some(entry.revision);
+    let revision = Some(entry.revision);
     admission
-        .begin(kind, record, known, Transaction::new())
+        .begin(kind, record, revision, Transaction::new())
         .await
 }

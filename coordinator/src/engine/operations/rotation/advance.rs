@@ -16,7 +16,7 @@ pub async fn advance(
 ) -> Result<Effect, Problem> {
     if view.operation.is_none() {
         return match rotation.other {
-            // The operator continues it or rolls it back.
+            // The operator resumes it or rolls it back.
             Some(_) => Ok(Effect::Unchanged),
             None => discard_leftover(cx, view).await,
         };
@@ -48,32 +48,32 @@ async fn enter(
     let mut entered = rotation.clone();
     entered.stage = stage;
     let mut record = view.record.with(ActiveOperation::Rotation(entered));
-    let part = |name: &&NodeName| {
+    let is_cluster_node = |name: &&NodeName| {
         let node = record.spec.node(&name.0);
         node.is_some_and(|node| node.config.member || node.config.worker)
     };
-    let away: Vec<String> = reachable::away(&view.facts, &view.intent)
+    let unreachable: Vec<String> = reachable::away(&view.facts, &view.intent)
         .iter()
-        .filter(part)
+        .filter(is_cluster_node)
         .map(|name| name.0.clone())
         .collect();
     match stage {
         Stage::Accept => {}
         Stage::Switch => {
-            record.behind.extend(away);
+            record.behind.extend(unreachable);
             record.join_tokens = join_tokens::alive(&view.agents);
             record.spec.cluster.endpoint = Some(desired::endpoint(&rotation.target));
             record.external = rotation.external;
         }
-        Stage::Soak | Stage::Drop | Stage::Retire => record.behind.extend(away),
+        Stage::Soak | Stage::Drop | Stage::Retire => record.behind.extend(unreachable),
     }
     cx.write(view, &record, &format!("endpoint-{}", stage.word()))
         .await?;
     cx.log(view, "", &stage_message(rotation, stage));
     if stage == Stage::Drop
-        && let Some(farewell) = join_tokens::drop_warning(&record, &view.agents)
+        && let Some(warning) = join_tokens::drop_warning(&record, &view.agents)
     {
-        cx.log(view, "", &farewell);
+        cx.log(view, "", &warning);
     }
     Ok(())
 }
@@ -81,15 +81,17 @@ async fn enter(
 fn stage_message(rotation: &Rotation, stage: Stage) -> String {
     let target = &rotation.target;
     match stage {
-        Stage::Accept => format!("certificates are to cover {target}"),
+        Stage::Accept => format!("adding {target} to the certificates"),
         Stage::Switch => {
-            format!("{target} is proven to lead to this cluster; everything moves to it")
+            format!("{target} leads to this cluster; switching all endpoint references to it")
         }
         Stage::Soak => match &rotation.other {
-            Some(other) => format!("everything holds {target}; waiting until nobody dials {other}"),
-            None => format!("everything holds {target}"),
+            Some(previous) => {
+                format!("all references use {target}; waiting until no client uses {previous}")
+            }
+            None => format!("all references use {target}"),
         },
-        Stage::Drop => "dropping names that are not wanted any more".to_owned(),
-        Stage::Retire => "retiring front ends that are not wanted any more".to_owned(),
+        Stage::Drop => "removing obsolete SANs from the certificates".to_owned(),
+        Stage::Retire => "removing obsolete load balancer frontends".to_owned(),
     }
 }

@@ -21,7 +21,7 @@ pub async fn plan(
     let record = shared.cluster_entry(&request.cluster)?.value;
     let target = validate::target(&record, request.to.as_ref())?;
     let from = record.spec.cluster.endpoint.clone();
-    let mut answer = PlanRotationResponse {
+    let mut response = PlanRotationResponse {
         cluster: record.name.clone(),
         from,
         to: Some(desired::endpoint(&target)),
@@ -29,39 +29,43 @@ pub async fn plan(
         ..PlanRotationResponse::default()
     };
     if is_current_endpoint(&record, request)? {
-        answer.nothing_to_do = true;
-        return Ok(answer);
+        response.nothing_to_do = true;
+        return Ok(response);
     }
     let rotation = match wanted_rotation(admission, request) {
         Ok((_, rotation)) => rotation,
         Err(problem) => {
-            answer.refusals.push(problem);
-            return Ok(answer);
+            response.refusals.push(problem);
+            return Ok(response);
         }
     };
-    answer.refusals = precheck::refusals(shared, &record, &rotation).await?;
+    response.refusals = precheck::refusals(shared, &record, &rotation).await?;
     let planned = record.with(ActiveOperation::Rotation(rotation));
     let Observation { intent, facts, now } = Observation::of(shared, &planned)?;
     let tokens = join_tokens::alive(&shared.agents_of(&planned));
-    answer.warnings = warnings(&planned, &facts, &intent, &tokens);
+    response.warnings = warnings(&planned, &facts, &intent, &tokens);
     let stages = predict::unroll_rotation(&facts, &intent, now);
-    answer.stages = stages.iter().map(|it| wire_stage(it, &planned)).collect();
-    Ok(answer)
+    response.stages = stages.iter().map(|it| wire_stage(it, &planned)).collect();
+    Ok(response)
 }
 
-/// Whether a foreign load balancer leaves a dead member out shows only while one is dead: with all of them alive every check passes.
-fn unproven_checks(record: &ClusterRecord, facts: &Facts, intent: &Intent) -> Option<String> {
+/// The health check of an external load balancer can be verified only while a control plane is down.
+fn unverified_health_check(
+    record: &ClusterRecord,
+    facts: &Facts,
+    intent: &Intent,
+) -> Option<String> {
     let rotation = record.active.rotation().filter(|it| it.external)?;
     let all_alive = intent.members().count() == reachable::members(facts, intent).len();
     all_alive.then(|| {
         format!(
-            "{} is not quorate's: that its health check leaves a dead member out is proven only while a member is down",
+            "{} is an external load balancer: its health check can be verified only while a control plane is down",
             rotation.target
         )
     })
 }
 
-/// `tokens`: those with which people may join nodes now.
+/// `tokens` are the bootstrap tokens that are currently valid.
 pub fn warnings(
     record: &ClusterRecord,
     facts: &Facts,
@@ -71,23 +75,23 @@ pub fn warnings(
     let mut warnings = Vec::new();
     for node in reachable::away(facts, intent) {
         warnings.push(format!(
-            "{node} cannot be reached: the others move without it, the old name stays until it has followed"
+            "{node} cannot be reached: the other nodes switch without it, and the old address is kept until it has been updated"
         ));
     }
-    warnings.extend(unproven_checks(record, facts, intent));
-    let other = record.active.rotation().and_then(|it| it.other.as_ref());
-    if let Some(other) = other {
+    warnings.extend(unverified_health_check(record, facts, intent));
+    let previous = record.active.rotation().and_then(|it| it.other.as_ref());
+    if let Some(previous) = previous {
         warnings.push(format!(
-            "kubeconfigs of people, CI and other machines that name {other} are theirs to change before it is dropped"
+            "update the kubeconfigs of users, CI and other machines that use {previous} before it is dropped"
         ));
         if record.spec.is_kubeadm() {
             let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
-            let which = match tokens.is_empty() {
+            let token_list = match tokens.is_empty() {
                 true => String::new(),
                 false => format!(" (tokens: {})", tokens.join(", ")),
             };
             warnings.push(format!(
-                "'kubeadm join' lines that were handed out for {other}{which} fail once it is dropped; print new ones after the switch: {NEW_LINE}"
+                "'kubeadm join' commands that were issued for {previous}{token_list} fail once it is dropped; print new ones after the switch: {NEW_LINE}"
             ));
         }
         let retired = record
@@ -96,7 +100,7 @@ pub fn warnings(
             .map(|it| load_balancer::retired_after(record, it));
         for node in retired.into_iter().flatten() {
             warnings.push(format!(
-                "{node} serves the API no more at the end; its other front ends stay"
+                "{node} stops serving the API when the rotation finishes; its other frontends are kept"
             ));
         }
     }

@@ -12,8 +12,8 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ProbeEndpoint, Problem};
 use std::sync::Arc;
 
-/// Nodes that a foreign load balancer is looked at from. The rest of them prove it in the first stage.
-const NODES_THAT_LOOK: usize = 8;
+/// How many nodes probe an external load balancer before the rotation starts. The others probe it in the first stage.
+const MAX_PROBING_NODES: usize = 8;
 
 pub async fn refusals(
     shared: &Arc<Shared>,
@@ -21,7 +21,7 @@ pub async fn refusals(
     rotation: &Rotation,
 ) -> Result<Vec<Problem>, Problem> {
     if record.active.rotation().is_some() {
-        return Ok(Vec::new()); // it goes on; nothing changes without a proof there either
+        return Ok(Vec::new()); // A resumed rotation runs its own probes before it changes anything.
     }
     let Observation { intent, facts, .. } = Observation::of(shared, record)?;
     let mut refusals = unhealthy(record, &facts, &intent);
@@ -29,9 +29,9 @@ pub async fn refusals(
         return Ok(refusals);
     }
     if rotation.external {
-        refusals.extend(look_from_nodes(shared, record, rotation, &facts, &intent).await);
+        refusals.extend(probe_from_nodes(shared, record, rotation, &facts, &intent).await);
     } else {
-        refusals.extend(balancer_away(record, rotation, &facts));
+        refusals.extend(no_running_balancer(record, rotation, &facts));
     }
     Ok(refusals)
 }
@@ -44,7 +44,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &Intent) -> Vec<Prob
             return vec![
                 Problem::new(
                     "refused-unhealthy",
-                    "no member gives a linearizable member list",
+                    "no etcd member returns a linearizable member list",
                 )
                 .at(record.name.clone())
                 .next(status),
@@ -59,7 +59,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &Intent) -> Vec<Prob
             Problem::new(
                 "refused-unhealthy",
                 format!(
-                    "{healthy} of {count} voters are healthy; {} are needed",
+                    "{healthy} of {count} etcd voters are healthy, and the quorum is {}",
                     quorum::quorum(count)
                 ),
             )
@@ -72,7 +72,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &Intent) -> Vec<Prob
             problems.push(
                 Problem::new(
                     "refused-unknown",
-                    format!("it is not known which certificate {} serves", node.name),
+                    format!("the serving certificate of {} is unknown", node.name),
                 )
                 .at(node.name.0.clone())
                 .because("its agent is older than the coordinator, or has not reported yet")
@@ -83,13 +83,17 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &Intent) -> Vec<Prob
     problems
 }
 
-/// The machine that the new address names has to be a load balancer of this cluster that runs.
-fn balancer_away(record: &ClusterRecord, rotation: &Rotation, facts: &Facts) -> Option<Problem> {
-    let to_member = record
+/// Unless the new address is a control plane's own, a managed load balancer must be running to serve it.
+fn no_running_balancer(
+    record: &ClusterRecord,
+    rotation: &Rotation,
+    facts: &Facts,
+) -> Option<Problem> {
+    let to_control_plane = record
         .spec
         .members()
         .any(|node| node.config.address == rotation.target.host);
-    if to_member {
+    if to_control_plane {
         return None;
     }
     let serving: Vec<&str> = record
@@ -110,45 +114,45 @@ fn balancer_away(record: &ClusterRecord, rotation: &Rotation, facts: &Facts) -> 
     serving.is_empty().then(|| {
         Problem::new(
             "refused-load-balancer",
-            format!("no load balancer runs that could serve {}", rotation.target),
+            format!("no load balancer is running that could serve {}", rotation.target),
         )
         .at(record.name.clone())
-        .because("its machine is not part of the cluster, its agent is away, or HAProxy does not run there")
-        .next("add it to the cluster file as a node with the role load-balancer and apply that; or say --external if it is somebody else's")
+        .because("its machine is not part of the cluster, its agent is not connected, or HAProxy is not running there")
+        .next("add it to the cluster file as a node with the role load-balancer and apply the file; if quorate does not manage it, use --external")
     })
 }
 
-/// A foreign load balancer: calls through it from several machines, while nothing depends on it yet.
-async fn look_from_nodes(
+/// Probes an external load balancer from several nodes before anything depends on it.
+async fn probe_from_nodes(
     shared: &Arc<Shared>,
     record: &ClusterRecord,
     rotation: &Rotation,
     facts: &Facts,
     intent: &Intent,
 ) -> Vec<Problem> {
-    let asked: Vec<_> = reachable::nodes(facts, intent)
+    let probes: Vec<_> = reachable::nodes(facts, intent)
         .into_iter()
-        .take(NODES_THAT_LOOK)
+        .take(MAX_PROBING_NODES)
         .map(|node| {
-            let member = intent.node(&node).is_some_and(|it| it.member);
+            let is_control_plane = intent.node(&node).is_some_and(|it| it.member);
             let action = Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&rotation.target)),
-                servers: if member {
+                servers: if is_control_plane {
                     endpoint::servers(facts)
                 } else {
                     Vec::new()
                 },
                 names_pending: true,
             });
-            tokio::spawn(look(Arc::clone(shared), record.clone(), node, action))
+            tokio::spawn(probe(Arc::clone(shared), record.clone(), node, action))
         })
         .collect();
     let mut problems: Vec<Problem> = Vec::new();
-    for task in asked {
+    for task in probes {
         let Ok(Some(problem)) = task.await else {
             continue;
         };
-        // The same finding from several machines is one finding.
+        // Report each problem once, even if several nodes see it.
         if !problems.iter().any(|known| known.code == problem.code) {
             problems.push(problem);
         }
@@ -156,18 +160,18 @@ async fn look_from_nodes(
     problems
 }
 
-async fn look(
+async fn probe(
     shared: Arc<Shared>,
     record: ClusterRecord,
     node: NodeName,
     action: Action,
 ) -> Option<Problem> {
     let seconds = StepKind::Probe.properties().timeout_seconds;
-    let found = match query::run(&shared, &record, &node.0, seconds, action).await {
+    let failure = match query::run(&shared, &record, &node.0, seconds, action).await {
         Err(problem) => Some(problem),
         Ok(result) => query::succeeded(result).err(),
     };
-    found.map(|mut problem| {
+    failure.map(|mut problem| {
         problem.code = format!("refused-{}", problem.code);
         problem.r#where = format!("{} as seen from {node}", problem.r#where);
         problem

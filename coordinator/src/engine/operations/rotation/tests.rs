@@ -1,4 +1,4 @@
-//! Rotations over a small world, in virtual time.
+//! Tests rotations against fake nodes, in virtual time.
 
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
@@ -9,14 +9,14 @@ use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 
-mod absent;
 mod certificates;
-mod failed;
-mod files;
+mod cluster_files;
+mod failures;
 mod kubernetes;
 mod ports;
-mod proofs;
-mod shown;
+mod probes;
+mod status;
+mod unreachable;
 
 const OLD: &str = "10.0.0.1";
 const NEW: &str = "10.0.0.99";
@@ -51,7 +51,10 @@ async fn show(engine: &Engine) -> ShowEndpointResponse {
     let request = ShowEndpointRequest {
         cluster: "c".into(),
     };
-    engine.show_endpoint(WHO, request).await.expect("shown")
+    engine
+        .show_endpoint(WHO, request)
+        .await
+        .expect("the endpoint")
 }
 
 async fn rotate(engine: &Engine, soak: u32) -> String {
@@ -61,7 +64,7 @@ async fn rotate(engine: &Engine, soak: u32) -> String {
 
 /// Waits until the rotation has entered the stage, or has ended.
 async fn until_stage(engine: &Engine, stage: &str) {
-    let there = async {
+    let reached = async {
         while show(engine)
             .await
             .rotation
@@ -70,7 +73,7 @@ async fn until_stage(engine: &Engine, stage: &str) {
             tokio::time::sleep(TICK).await;
         }
     };
-    let waited = tokio::time::timeout(Duration::from_secs(120), there).await;
+    let waited = tokio::time::timeout(Duration::from_secs(120), reached).await;
     assert!(waited.is_ok(), "{stage}: {:#?}", show(engine).await);
 }
 
@@ -78,15 +81,19 @@ fn serving(world: &World, node: &str) -> Vec<String> {
     world.state().nodes[node].serving.iter().cloned().collect()
 }
 
-fn assert_at(world: &World, endpoint: &ShowEndpointResponse, here: &str, gone: &str) {
+fn assert_at(world: &World, endpoint: &ShowEndpointResponse, current: &str, dropped: &str) {
     let host = endpoint.endpoint.as_ref().map(|it| it.host.as_str());
-    assert_eq!(host, Some(here));
+    assert_eq!(host, Some(current));
     assert!(endpoint.rotation.is_none(), "{endpoint:#?}");
     for node in ["n1", "n2", "n3"] {
         let names = serving(world, node);
-        assert!(names.iter().any(|it| it == here), "{node}: {names:?}");
-        let own = node == "n1" && gone == OLD;
-        assert_eq!(names.iter().any(|it| it == gone), own, "{node}: {names:?}");
+        assert!(names.iter().any(|it| it == current), "{node}: {names:?}");
+        let own = node == "n1" && dropped == OLD;
+        assert_eq!(
+            names.iter().any(|it| it == dropped),
+            own,
+            "{node}: {names:?}"
+        );
     }
 }
 
@@ -126,12 +133,12 @@ async fn moves_to_the_load_balancer_and_drops_the_old_name_last() {
 async fn connected(world: &World, nodes: &[&str]) {
     let events = world.state().events.clone().expect("events");
     for node in nodes {
-        let back = AgentEvent::Connected((*node).to_owned(), Default::default());
-        events.send(back).await.expect("engine");
+        let event = AgentEvent::Connected((*node).to_owned(), Default::default());
+        events.send(event).await.expect("engine");
     }
 }
 
-/// Another one on the same store, to which these nodes come back.
+/// Restarts the engine on the same store, and reconnects `nodes`.
 async fn restarted(
     world: &Arc<World>,
     store: &Arc<Store>,
@@ -144,9 +151,9 @@ async fn restarted(
     engine
 }
 
-/// Killed after every order in turn, started anew on the same store.
+/// Kills the engine after each order in turn, and restarts it on the same store.
 #[tokio::test(start_paused = true)]
-async fn a_killed_engine_ends_the_rotation() {
+async fn the_rotation_finishes_after_an_engine_restart() {
     for kill_after in 1..10 {
         let (world, store, engine) = formed().await;
         let before = world.state().done.len();
@@ -176,9 +183,9 @@ fn pools_changed(world: &World) -> usize {
         .count()
 }
 
-/// Agents look for a coordinator that is back one by one; who has not come yet is not away.
+/// Agents reconnect to a restarted coordinator one by one. A node that has not reconnected yet does not count as unreachable.
 #[tokio::test(start_paused = true)]
-async fn a_restart_takes_nobody_out_of_the_load_balancers() {
+async fn a_restart_removes_no_backend_from_the_load_balancers() {
     for kill_after in [1, 3, 4, 7] {
         let (world, store, engine) = formed().await;
         let before = world.state().done.len();
@@ -202,7 +209,7 @@ async fn a_restart_takes_nobody_out_of_the_load_balancers() {
 
 #[tokio::test(start_paused = true)]
 async fn rolls_back_from_every_stage_before_the_drop() {
-    // An etcd cluster has nothing to do in the switch, which is over at once.
+    // An etcd cluster has no steps in the switch stage, so that stage cannot be observed.
     for stage in ["accept", "soak"] {
         let (world, _store, engine) = formed().await;
         rotate(&engine, 60).await;
@@ -216,9 +223,9 @@ async fn rolls_back_from_every_stage_before_the_drop() {
             .expect("begun");
         let record = end(&engine, &begun.operation).await;
         assert_eq!(record.state.word(), "done", "{stage}: {:?}", record.problem);
-        let shown = show(&engine).await;
+        let status = show(&engine).await;
         assert_eq!(
-            shown.endpoint.as_ref().map(|it| it.host.as_str()),
+            status.endpoint.as_ref().map(|it| it.host.as_str()),
             Some(OLD)
         );
         for node in ["n1", "n2", "n3"] {
@@ -237,7 +244,7 @@ async fn rolls_back_from_every_stage_before_the_drop() {
             .iter()
             .find(|it| it.state == "running");
         assert!(running.is_none(), "{running:?}");
-        // The load balancer that serves nothing now is left in peace.
+        // The load balancer, which is now unused, is not reconfigured.
         let before = pools_changed(&world);
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert_eq!(pools_changed(&world), before, "{stage}");
@@ -246,37 +253,37 @@ async fn rolls_back_from_every_stage_before_the_drop() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_away_holds_up_only_the_drop() {
+async fn an_unreachable_node_blocks_only_the_drop() {
     let (world, _store, engine) = formed().await;
     world.state().nodes.get_mut("n3").expect("n3").alive = false;
     tokio::time::sleep(Duration::from_secs(60)).await;
     let operation = rotate(&engine, 1).await;
     until_stage(&engine, "soak").await;
     tokio::time::sleep(Duration::from_secs(30)).await;
-    let shown = show(&engine).await.rotation.expect("it waits for n3");
+    let status = show(&engine).await.rotation.expect("it waits for n3");
     assert_eq!(
-        (shown.stage.as_str(), &shown.behind[..]),
+        (status.stage.as_str(), &status.behind[..]),
         ("soak", &["n3".to_owned()][..])
     );
     assert!(!serving(&world, "n3").contains(&NEW.to_owned()));
-    // It comes back, is brought along, and the drop follows.
+    // The node returns and is updated, and the drop follows.
     world.state().nodes.get_mut("n3").expect("n3").alive = true;
     done(&engine, &operation).await;
     assert_at(&world, &show(&engine).await, NEW, OLD);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_operators_word_drops_without_the_absent_who_follow_later() {
+async fn without_absent_skips_unreachable_nodes_and_updates_them_later() {
     let (world, _store, engine) = formed().await;
     world.state().nodes.get_mut("n3").expect("n3").alive = false;
     tokio::time::sleep(Duration::from_secs(60)).await;
     rotate(&engine, 600).await;
     until_stage(&engine, "soak").await;
-    let word = DropEndpointRequest {
+    let request = DropEndpointRequest {
         cluster: "c".into(),
         without_absent: true,
     };
-    let begun = engine.drop_endpoint(WHO, word).await.expect("taken");
+    let begun = engine.drop_endpoint(WHO, request).await.expect("accepted");
     done(&engine, &begun.operation).await;
     let in_pool = |world: &World| {
         let view = world.state().nodes["lb"]
@@ -287,19 +294,19 @@ async fn the_operators_word_drops_without_the_absent_who_follow_later() {
     };
     assert!(
         !in_pool(&world),
-        "nobody is led to the one that lacks the name"
+        "a node without the new SAN must not be a backend"
     );
     world.state().nodes.get_mut("n3").expect("n3").alive = true;
-    let back = async {
+    let updated = async {
         let names = || serving(&world, "n3");
         let has = |name: &str| names().iter().any(|it| it == name);
         while !has(NEW) || has(OLD) || !in_pool(&world) {
             tokio::time::sleep(TICK).await;
         }
     };
-    let back = tokio::time::timeout(Duration::from_secs(120), back).await;
+    let updated = tokio::time::timeout(Duration::from_secs(120), updated).await;
     assert!(
-        back.is_ok(),
+        updated.is_ok(),
         "{:?} {:#?}",
         serving(&world, "n3"),
         show(&engine).await
@@ -307,14 +314,14 @@ async fn the_operators_word_drops_without_the_absent_who_follow_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_dropped_while_somebody_dials_the_old_address() {
+async fn the_old_address_is_kept_while_clients_use_it() {
     let (world, _store, engine) = formed().await;
     world.state().nodes.get_mut("n2").expect("n2").dials = 3;
     let operation = rotate(&engine, 2).await;
     until_stage(&engine, "soak").await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    let shown = show(&engine).await.rotation.expect("still there");
-    assert_eq!(shown.stage, "soak");
+    let status = show(&engine).await.rotation.expect("still in progress");
+    assert_eq!(status.stage, "soak");
     world.state().nodes.get_mut("n2").expect("n2").dials = 0;
     done(&engine, &operation).await;
     assert_at(&world, &show(&engine).await, NEW, OLD);
@@ -328,16 +335,16 @@ fn renewals(world: &World) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_done_is_refused_before_anything_changes() {
+async fn invalid_rotations_are_refused_before_anything_changes() {
     let (world, _store, engine) = formed().await;
-    let unproven =
+    let warns_of_health_check =
         |plan: &PlanRotationResponse| plan.warnings.iter().any(|it| it.contains("health check"));
-    let foreign = RotateEndpointRequest {
+    let external = RotateEndpointRequest {
         external: true,
         ..to_new(0)
     };
-    let plan = engine.plan_rotation(WHO, foreign).await.expect("a plan");
-    assert!(unproven(&plan), "{plan:?}");
+    let plan = engine.plan_rotation(WHO, external).await.expect("a plan");
+    assert!(warns_of_health_check(&plan), "{plan:?}");
     let before = world.state().done.len();
     let to = |host: &str, port: u32| RotateEndpointRequest {
         to: Some(Endpoint {
@@ -365,10 +372,10 @@ async fn what_cannot_be_done_is_refused_before_anything_changes() {
             .expect_err(code);
         assert_eq!(refused.code, code, "{request:?}");
     }
-    let shown = engine.plan_rotation(WHO, to_new(0)).await.expect("a plan");
-    assert!(!unproven(&shown), "{shown:?}");
+    let plan = engine.plan_rotation(WHO, to_new(0)).await.expect("a plan");
+    assert!(!warns_of_health_check(&plan), "{plan:?}");
     let stale = RotateEndpointRequest {
-        expected_revision: shown.revision + 1,
+        expected_revision: plan.revision + 1,
         ..to_new(0)
     };
     let refused = engine.rotate_endpoint(WHO, stale).await.expect_err("stale");
@@ -380,10 +387,10 @@ async fn what_cannot_be_done_is_refused_before_anything_changes() {
         .await
         .expect_err("no load balancer");
     assert_eq!(refused.code, "refused-load-balancer");
-    let there = engine
+    let unchanged = engine
         .rotate_endpoint(WHO, to(OLD, 2379))
         .await
-        .expect("there already");
-    assert!(there.nothing_to_do);
-    assert_eq!(world.state().done.len(), before, "nothing was ordered");
+        .expect("the current endpoint");
+    assert!(unchanged.nothing_to_do);
+    assert_eq!(world.state().done.len(), before, "no order was sent");
 }

@@ -9,49 +9,55 @@ use quorate_planner::model::Address;
 use quorate_proto::v1::{Endpoint, Problem};
 use std::collections::BTreeSet;
 
-/// A name that nobody has asked for, and that members keep whoever wants it gone. One that was asked for is only asked for no more.
-pub fn kept(record: &ClusterRecord, drop: &BTreeSet<String>) -> Option<Problem> {
-    let (intent, asked) = (desired::intent(record), &record.spec.cluster.extra_names);
+/// Refuses to drop a SAN that control planes always keep, unless it is in `certificateNames`: it then only leaves that list.
+pub fn required_san(record: &ClusterRecord, drop: &BTreeSet<String>) -> Option<Problem> {
+    let (intent, configured) = (desired::intent(record), &record.spec.cluster.extra_names);
     let mut kept = drop.iter().filter(|name| sans::stays(&intent, name));
-    let name = kept.find(|name| !asked.contains(name))?;
-    let what = format!("every member's certificate keeps {name}");
+    let name = kept.find(|name| !configured.contains(name))?;
+    let what = format!("{name} is required in the certificate of every control plane");
     let problem = Problem::new("refused-name", what).at(record.name.clone());
-    let cause = "pods, or programs on the member itself, call it by that name";
+    let cause = "pods or programs on the control plane connect to it by that name";
     Some(problem.because(cause).next("leave it out of --drop"))
 }
 
-/// What is asked for, complete and well-formed.
-pub fn target(record: &ClusterRecord, asked: Option<&Endpoint>) -> Result<Address, Problem> {
-    let asked = asked.cloned().unwrap_or_default();
+/// Validates and normalizes the requested address. The port defaults to the current endpoint's.
+pub fn target(record: &ClusterRecord, requested: Option<&Endpoint>) -> Result<Address, Problem> {
+    let requested = requested.cloned().unwrap_or_default();
     let invalid = |what: String| {
         Problem::new("invalid-endpoint", what)
-            .at(host_port(&asked))
-            .next("name it as HOST or HOST:PORT; HOST is an IPv4 or IPv6 address or a DNS name")
+            .at(host_port(&requested))
+            .next("use HOST or HOST:PORT, where HOST is an IPv4 or IPv6 address or a DNS name")
     };
-    let name = Name::parse(&asked.host).map_err(|error| invalid(error.to_string()))?;
+    let name = Name::parse(&requested.host).map_err(|error| invalid(error.to_string()))?;
     if let Name::Ip(ip) = &name
         && (ip.is_unspecified() || ip.is_loopback() || ip.is_multicast())
     {
-        return Err(invalid(format!("{ip} is not an address that others reach")));
+        return Err(invalid(format!(
+            "{ip} is not an address that other machines can reach"
+        )));
     }
-    let present = record
+    let current_port = record
         .spec
         .cluster
         .endpoint
         .as_ref()
         .map_or(0, |it| it.port);
-    let port = if asked.port == 0 { present } else { asked.port };
+    let port = if requested.port == 0 {
+        current_port
+    } else {
+        requested.port
+    };
     let port = u16::try_from(port).ok().filter(|port| *port != 0);
     Ok(Address {
         host: match name {
             Name::Ip(ip) => ip.to_string(),
             Name::Dns(host) => host,
         },
-        port: port.ok_or_else(|| invalid(format!("{} is no port", asked.port)))?,
+        port: port.ok_or_else(|| invalid(format!("{} is not a valid port", requested.port)))?,
     })
 }
 
-/// A port that a managed load balancer cannot serve besides what it serves already.
+/// Refuses a port that is already in use on the managed load balancers.
 pub fn port_taken(record: &ClusterRecord, target: &Address) -> Option<Problem> {
     let spec = &record.spec;
     if spec.mode != Mode::Managed {
@@ -61,7 +67,7 @@ pub fn port_taken(record: &ClusterRecord, target: &Address) -> Option<Problem> {
         Problem::new(
             "refused-port",
             format!(
-                "port {} of the load balancers is taken: {what}",
+                "port {} on the load balancers is already used by {what}",
                 target.port
             ),
         )
@@ -69,13 +75,13 @@ pub fn port_taken(record: &ClusterRecord, target: &Address) -> Option<Problem> {
         .next("choose another port")
     };
     if let Some(frontend) = spec.frontends.iter().find(|it| it.port == target.port) {
-        return Some(taken(format!("the front end {}", frontend.name)));
+        return Some(taken(format!("the frontend {}", frontend.name)));
     }
     if spec.stats_port == target.port {
-        return Some(taken("the page of statistics".into()));
+        return Some(taken("the statistics page (loadBalancer.statsPort)".into()));
     }
-    let shared = |node: &&crate::spec::SpecNode| node.config.load_balancer && node.config.member;
-    let node = spec.nodes.iter().find(shared)?;
+    let colocated = |node: &&crate::spec::SpecNode| node.config.load_balancer && node.config.member;
+    let node = spec.nodes.iter().find(colocated)?;
     (target.port == spec.api_port())
-        .then(|| taken(format!("{} serves the API itself there", node.config.name)))
+        .then(|| taken(format!("the control plane on {}", node.config.name)))
 }

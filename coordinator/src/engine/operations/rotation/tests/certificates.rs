@@ -1,4 +1,4 @@
-//! New names and new certificates, at an endpoint that stays.
+//! Tests SAN changes and certificate renewals, which keep the endpoint.
 
 use super::*;
 use crate::engine::tests::done;
@@ -6,13 +6,13 @@ use crate::engine::tests::done;
 #[tokio::test(start_paused = true)]
 async fn names_are_added_and_dropped() {
     let (world, _store, engine) = formed().await;
-    let ask = |add: &[&str], drop: &[&str]| SetNamesRequest {
+    let request = |add: &[&str], drop: &[&str]| SetNamesRequest {
         cluster: "c".into(),
         add: add.iter().map(|it| (*it).to_owned()).collect(),
         drop: drop.iter().map(|it| (*it).to_owned()).collect(),
     };
     let begun = engine
-        .set_names(WHO, ask(&["API.example"], &[]))
+        .set_names(WHO, request(&["API.example"], &[]))
         .await
         .expect("begun");
     done(&engine, &begun.operation).await;
@@ -23,12 +23,12 @@ async fn names_are_added_and_dropped() {
         );
     }
     let refused = engine
-        .set_names(WHO, ask(&[], &[OLD]))
+        .set_names(WHO, request(&[], &[OLD]))
         .await
         .expect_err("the endpoint");
     assert_eq!(refused.code, "refused-name");
     let begun = engine
-        .set_names(WHO, ask(&[], &["api.example"]))
+        .set_names(WHO, request(&[], &["api.example"]))
         .await
         .expect("begun");
     done(&engine, &begun.operation).await;
@@ -41,7 +41,7 @@ async fn names_are_added_and_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn certificates_are_renewed_once_when_asked_and_by_themselves_in_time() {
+async fn certificates_are_renewed_on_request_and_automatically_before_expiry() {
     let (world, _store, engine) = formed().await;
     let request = RenewClusterCertificatesRequest {
         cluster: "c".into(),
@@ -53,26 +53,26 @@ async fn certificates_are_renewed_once_when_asked_and_by_themselves_in_time() {
 
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(renewals(&world).len(), 3, "nothing is due");
-    // A day before its end, as after a long time without a coordinator.
-    let almost = 364 * 24 * 3600;
-    world.state().nodes.get_mut("n2").expect("n2").issued_unix -= almost;
+    // The certificate expires in a day, as after a long coordinator outage.
+    let almost_a_year = 364 * 24 * 3600;
+    world.state().nodes.get_mut("n2").expect("n2").issued_unix -= almost_a_year;
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(renewals(&world), ["n1", "n2", "n3", "n2"]);
 }
 
-/// As after a year without a coordinator: nobody connects to any member, and no quorum is left that new certificates could be proven with.
+/// After a year without a coordinator, no member accepts connections, and there is no quorum to verify new certificates against.
 #[tokio::test(start_paused = true)]
-async fn certificates_that_have_all_ended_are_said_to_have_and_renewed_one_by_one() {
+async fn expired_certificates_are_reported_and_renewed_one_by_one() {
     let (world, _store, engine) = formed().await;
     world.state().refused.insert("renew-certificates");
     for node in ["n1", "n2", "n3"] {
         let mut state = world.state();
         state.nodes.get_mut(node).expect("a member").issued_unix -= 366 * 24 * 3600;
     }
-    // What begins by itself has failed by then.
+    // Wait until the automatic renewal has failed.
     tokio::time::sleep(Duration::from_secs(120)).await;
-    let shown = engine.status(WHO, StatusRequest::default()).await;
-    let clusters = shown.expect("status").clusters;
+    let status = engine.status(WHO, StatusRequest::default()).await;
+    let clusters = status.expect("status").clusters;
     let waits = &clusters[0].waiting_on;
     let checked = engine.check(WHO, CheckRequest::default()).await;
     let found = checked.expect("check").lines.into_iter();
@@ -80,8 +80,11 @@ async fn certificates_that_have_all_ended_are_said_to_have_and_renewed_one_by_on
     let found: Vec<Problem> = found.filter(|it| it.code == "certificates-ended").collect();
     assert_eq!(found.len(), 3, "{found:?}");
     for node in ["n1", "n2", "n3"] {
-        let said = format!("the certificates of {node} have ended");
-        assert!(waits.iter().any(|it| it.starts_with(&said)), "{waits:?}");
+        let expected = format!("the certificates of {node} have expired");
+        assert!(
+            waits.iter().any(|it| it.starts_with(&expected)),
+            "{waits:?}"
+        );
     }
 
     world.state().refused.clear();

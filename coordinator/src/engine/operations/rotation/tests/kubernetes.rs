@@ -1,11 +1,11 @@
-//! Rotations of a Kubernetes cluster: files, objects and kube-proxy carry the address too.
+//! Tests rotations of a Kubernetes cluster, where kubeconfigs, API objects and kube-proxy also refer to the endpoint.
 
 use super::*;
 use crate::engine::tests::{Cluster, bootstrap, done};
 
 const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
 
-/// Three control planes, two workers and a load balancer, at the first one's address.
+/// Three control planes, two workers and a load balancer. The endpoint is the first control plane's address.
 async fn formed() -> Cluster {
     let world = World::new(&NODES);
     world.state().kubernetes = true;
@@ -24,17 +24,17 @@ async fn formed() -> Cluster {
     bootstrap(world, text).await
 }
 
-/// Every place holds the new address, and no object names the old one.
-fn assert_carried(world: &World) {
+/// Asserts that every endpoint reference uses the new address, and that no object names the old one.
+fn assert_references_updated(world: &World) {
     let state = world.state();
     let new = format!("{NEW}:6443");
     let objects = &state.carriers;
-    let held = [
+    let references = [
         &objects.kubeadm_endpoint,
         &objects.info_endpoint,
         &objects.proxy_endpoint,
     ];
-    assert_eq!(held, [&new; 3]);
+    assert_eq!(references, [&new; 3]);
     assert!(objects.kubeadm_names.contains(&NEW.to_owned()));
     assert!(
         !objects.kubeadm_names.contains(&OLD.to_owned()),
@@ -46,9 +46,9 @@ fn assert_carried(world: &World) {
     }
 }
 
-/// Killed after every order in turn, until there is none left.
+/// Kills the engine after each order in turn, up to the last one.
 #[tokio::test(start_paused = true)]
-async fn a_killed_engine_ends_the_rotation_of_a_kubernetes_cluster() {
+async fn a_kubernetes_rotation_finishes_after_an_engine_restart() {
     let mut kill_after = 0;
     loop {
         kill_after += 1;
@@ -61,25 +61,25 @@ async fn a_killed_engine_ends_the_rotation_of_a_kubernetes_cluster() {
         {
             tokio::time::sleep(TICK).await;
         }
-        let over = show(&engine).await.rotation.is_none();
+        let finished = show(&engine).await.rotation.is_none();
         let engine = restarted(&world, &store, &engine, &NODES).await;
         let record = end(&engine, &operation).await;
         let problem = record.problem;
         assert_eq!(record.state.word(), "done", "{kill_after}: {problem:?}");
         assert_at(&world, &show(&engine).await, NEW, OLD);
-        assert_carried(&world);
+        assert_references_updated(&world);
         assert_eq!(pools_changed(&world), pools, "killed after {kill_after}");
         engine.stop();
-        if over {
+        if finished {
             break;
         }
     }
-    // Names, proofs, objects, kubeconfigs, kube-proxy, and names and objects again.
+    // The orders: SANs, probes, objects, kubeconfigs, kube-proxy, then SANs and objects again.
     assert!(kill_after > 3 + 5 + 1 + 5 + 1 + 2, "{kill_after}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn join_lines_of_before_are_named_while_their_tokens_live() {
+async fn old_join_commands_are_listed_while_their_tokens_are_valid() {
     let (world, _store, engine) = formed().await;
     let tokens = |ids: &[&str]| {
         let ids = ids.iter().map(|it| (*it).to_owned()).collect();
@@ -94,8 +94,8 @@ async fn join_lines_of_before_are_named_while_their_tokens_live() {
     end(&engine, &operation).await;
     tokens(&["before", "since"]);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let shown = show(&engine).await;
-    let lines = shown
+    let status = show(&engine).await;
+    let lines = status
         .carriers
         .iter()
         .filter(|it| it.place.contains("token"));
@@ -106,23 +106,23 @@ async fn join_lines_of_before_are_named_while_their_tokens_live() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_info_that_was_taken_away_is_not_astray() {
+async fn a_deleted_cluster_info_is_not_reported_as_outdated() {
     let (world, _store, engine) = formed().await;
-    let take_away = |objects: &mut ClusterObjects| {
+    let delete_cluster_info = |objects: &mut ClusterObjects| {
         objects.info_endpoint.clear();
         objects.info_signed = false;
     };
-    take_away(&mut world.state().carriers);
+    delete_cluster_info(&mut world.state().carriers);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let shown = show(&engine).await.carriers;
-    let odd: Vec<_> = shown.iter().filter(|it| it.state == "stray").collect();
-    assert!(odd.is_empty() && !shown.is_empty(), "{odd:?}");
+    let status = show(&engine).await.carriers;
+    let outdated: Vec<_> = status.iter().filter(|it| it.state == "stray").collect();
+    assert!(outdated.is_empty() && !status.is_empty(), "{outdated:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_check_tells_of_strays_and_of_nodes_that_say_nothing() {
+async fn check_reports_outdated_references_and_silent_nodes() {
     let (world, _store, engine) = formed().await;
-    // Not the old address, though that is the beginning of it.
+    // The endpoint's address is only a prefix of this one.
     world.state().carriers.info_endpoint = format!("{OLD}0:6443");
     world.state().nodes.get_mut("n5").expect("n5").alive = false;
     tokio::time::sleep(Duration::from_secs(60)).await;
@@ -131,31 +131,34 @@ async fn a_check_tells_of_strays_and_of_nodes_that_say_nothing() {
     let problems: Vec<Problem> = lines.filter_map(|line| line.finding?.problem).collect();
     for code in ["endpoint-stray", "endpoint-unknown"] {
         let explained = |it: &&Problem| !it.cause.is_empty() && !it.next.is_empty();
-        let told = problems.iter().find(|it| it.code == code);
-        assert!(told.filter(explained).is_some(), "{code}: {problems:#?}");
+        let reported = problems.iter().find(|it| it.code == code);
+        assert!(
+            reported.filter(explained).is_some(),
+            "{code}: {problems:#?}"
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_that_failed_goes_on_when_it_is_asked_for_again() {
+async fn a_failed_rollback_resumes_when_it_is_requested_again() {
     let (world, _store, engine) = formed().await;
     rotate(&engine, 600).await;
     until_stage(&engine, "soak").await;
-    for (refused, word) in [(vec!["set-node-endpoint"], "failed"), (vec![], "done")] {
+    for (refused, expected) in [(vec!["set-node-endpoint"], "failed"), (vec![], "done")] {
         world.state().refused = refused.into_iter().collect();
         let request = RollBackEndpointRequest {
             cluster: "c".into(),
         };
         let begun = engine.roll_back_endpoint(WHO, request).await;
         let record = end(&engine, &begun.expect("begun").operation).await;
-        assert_eq!(record.state.word(), word, "{:?}", record.problem);
+        assert_eq!(record.state.word(), expected, "{:?}", record.problem);
     }
     assert_at(&world, &show(&engine).await, OLD, NEW);
 }
 
-/// The rotation ended before it came to kube-proxy. One of them ended too, and started again with what the objects held by then.
+/// The rotation fails before it restarts kube-proxy. One kube-proxy then restarts on its own and picks up the new endpoint.
 #[tokio::test(start_paused = true)]
-async fn a_kube_proxy_that_moved_by_itself_is_brought_back() {
+async fn a_rollback_restarts_a_kube_proxy_that_switched_on_its_own() {
     let (world, _store, engine) = formed().await;
     world.state().refused.insert("restart-kube-proxy");
     let operation = rotate(&engine, 600).await;
@@ -163,8 +166,8 @@ async fn a_kube_proxy_that_moved_by_itself_is_brought_back() {
     {
         let mut state = world.state();
         state.refused.clear();
-        let made_for = format!("{OLD}:6443");
-        state.carriers.proxies.insert("n4".into(), made_for);
+        let old_endpoint = format!("{OLD}:6443");
+        state.carriers.proxies.insert("n4".into(), old_endpoint);
         state.nodes.get_mut("n4").expect("n4").proxy_strays = true;
     }
     let request = RollBackEndpointRequest {
@@ -175,11 +178,14 @@ async fn a_kube_proxy_that_moved_by_itself_is_brought_back() {
     assert_at(&world, &show(&engine).await, OLD, NEW);
     let state = world.state();
     assert!(!state.nodes["n4"].proxy_strays);
-    assert_eq!(state.carriers.proxies["n5"], "", "it had never moved");
+    assert_eq!(
+        state.carriers.proxies["n5"], "",
+        "kube-proxy on n5 never switched"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_address_of_kubernetes_own_service_cannot_be_dropped() {
+async fn the_address_of_the_kubernetes_service_cannot_be_dropped() {
     let (world, _store, engine) = formed().await;
     let service = || vec!["10.96.0.1".to_owned()];
     let names = |add: Vec<String>, drop: Vec<String>| SetNamesRequest {
@@ -189,7 +195,7 @@ async fn the_address_of_kubernetes_own_service_cannot_be_dropped() {
     };
     let refused = engine.set_names(WHO, names(vec![], service())).await;
     assert_eq!(refused.expect_err("it is kept").code, "refused-name");
-    // It may have been asked for all the same.
+    // It can still be added to and removed from `certificateNames`.
     for request in [names(service(), vec![]), names(vec![], service())] {
         let begun = engine.set_names(WHO, request).await.expect("begun");
         done(&engine, &begun.operation).await;

@@ -1,13 +1,13 @@
-//! An endpoint that gets another port.
+//! Tests rotations that change the endpoint's port.
 
 use super::*;
 use crate::engine::state::load_balancer;
 use quorate_planner::model::{ActiveOperation, Rotation, Stage};
 use std::collections::BTreeSet;
 
-/// HAProxy would take its servers for down at their first failed check, and cut their clients' connections.
+/// After a rename, HAProxy would mark the servers down at their first failed check and close their clients' connections.
 #[tokio::test(start_paused = true)]
-async fn the_front_end_in_use_keeps_its_name() {
+async fn the_frontend_in_use_keeps_its_name() {
     let (_world, _store, engine) = formed().await;
     for port in [443, 7379] {
         let to = RotateEndpointRequest {
@@ -20,11 +20,11 @@ async fn the_front_end_in_use_keeps_its_name() {
         engine.rotate_endpoint(WHO, to).await.expect("begun");
         let mut record = engine.shared.cluster_entry("c").expect("c").value;
         let rotation = record.active.rotation().cloned().expect("a rotation");
-        let back = Rotation {
+        let soaking = Rotation {
             stage: Stage::Soak,
             ..rotation.clone()
         };
-        for rotation in [rotation, back.reversed().expect("a way back")] {
+        for rotation in [rotation, soaking.reversed().expect("a rollback")] {
             record.active.set(ActiveOperation::Rotation(rotation));
             let found = load_balancer::action(&record, "lb", &BTreeSet::new()).frontends;
             let found: Vec<_> = found.into_iter().map(|it| (it.name, it.port)).collect();

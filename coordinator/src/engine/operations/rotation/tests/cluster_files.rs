@@ -1,4 +1,4 @@
-//! Cluster files that come while the endpoint moves.
+//! Tests cluster files that are submitted during a rotation.
 
 use super::*;
 
@@ -11,9 +11,9 @@ async fn refusals(engine: &Engine, file: String) -> Vec<String> {
     plan.refusals.into_iter().map(|it| it.code).collect()
 }
 
-/// Only what is refused as busy alone is worth waiting for.
+/// Waiting helps only if `refused-busy` is the sole refusal, so the other one must not be hidden.
 #[tokio::test(start_paused = true)]
-async fn a_file_with_the_old_address_is_told_so_at_once() {
+async fn a_file_with_the_old_address_is_refused_immediately() {
     let (_world, _store, engine) = formed().await;
     let moved = file().replace(&format!("endpoint: {OLD}"), &format!("endpoint: {NEW}"));
     let operation = rotate(&engine, 5).await;

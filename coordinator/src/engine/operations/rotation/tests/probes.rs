@@ -1,13 +1,13 @@
-//! What a node is told to find behind an address.
+//! Tests which servers a probe expects behind an address.
 
 use super::*;
 use crate::engine::observe::Observation;
 use crate::engine::observe::endpoint::servers_behind_target;
 use quorate_planner::model::{ActiveOperation, Address};
 
-/// A node that looked for the others there would find the address wrong.
+/// A probe that expected the other control planes there would fail.
 #[tokio::test(start_paused = true)]
-async fn behind_a_members_own_address_is_that_member_alone() {
+async fn a_control_planes_own_address_leads_only_to_that_node() {
     let (_world, _store, engine) = formed().await;
     rotate(&engine, 60).await;
     let shared = &engine.shared;

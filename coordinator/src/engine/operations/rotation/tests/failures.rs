@@ -1,4 +1,4 @@
-//! Renewals and repairs that fail, or wait for a machine that is gone: neither stands in the way of what is asked for next.
+//! Tests that a renewal or repair does not block later operations when it fails or waits for a lost machine.
 
 use super::*;
 use crate::engine::tests::{ends, voters};
@@ -13,32 +13,36 @@ async fn renew(engine: &Engine) -> Result<String, Problem> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_has_failed_is_in_nobodys_way() {
+async fn a_failed_renewal_or_repair_does_not_block_the_next_operation() {
     let (world, _store, engine) = formed().await;
     let refused = ["renew-certificates", "set-serving-names"];
     world.state().refused.extend(refused);
     let renewal = renew(&engine).await.expect("begun");
     let problem = ends(&engine, &renewal, "failed").await;
-    assert!(problem.next.contains("then ask again"), "{problem}");
+    assert!(problem.next.contains("then retry"), "{problem}");
     let name = SetNamesRequest {
         cluster: "c".into(),
         add: vec!["api.example".into()],
         drop: Vec::new(),
     };
     let names = engine.set_names(WHO, name).await;
-    let names = names.expect("no renewal is in the way").operation;
+    let names = names
+        .expect("the failed renewal does not block it")
+        .operation;
     ends(&engine, &names, "failed").await;
     world.state().refused.clear();
-    let renewal = renew(&engine).await.expect("no repair is in the way");
+    let renewal = renew(&engine)
+        .await
+        .expect("the failed repair does not block it");
     ends(&engine, &renewal, "done").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_begins_by_itself_pauses_after_a_failure() {
+async fn automatic_renewal_backs_off_after_a_failure() {
     let (world, _store, engine) = formed().await;
     world.state().refused.insert("renew-certificates");
-    let almost = 364 * 24 * 3600;
-    world.state().nodes.get_mut("n2").expect("n2").issued_unix -= almost;
+    let almost_a_year = 364 * 24 * 3600;
+    world.state().nodes.get_mut("n2").expect("n2").issued_unix -= almost_a_year;
     let begun = async || {
         let all = ListOperationsRequest::default();
         let listed = engine.list_operations(WHO, all).await.expect("listed");
@@ -54,7 +58,7 @@ async fn what_begins_by_itself_pauses_after_a_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_machine_is_not_waited_for_without_end() {
+async fn waiting_for_a_dead_machine_ends_at_the_progress_deadline() {
     let (world, _store, engine) = formed().await;
     world.state().nodes.get_mut("n3").expect("n3").alive = false;
     tokio::time::sleep(Duration::from_secs(60)).await;
