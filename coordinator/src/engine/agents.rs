@@ -11,21 +11,21 @@ pub struct AgentState {
     pub node_id: String,
     pub name: String,
     pub connected: bool,
-    /// When anything was last heard of it, and when the report came; Unix milliseconds. 0: never by this coordinator.
+    /// When its last message and its last report arrived, in Unix milliseconds. 0 if this coordinator has received none.
     pub heard_ms: u64,
     pub reported_ms: u64,
     pub report: Option<Arc<NodeReport>>,
-    /// Its clock against ours, as something came from it: what is late looks behind, and nothing looks ahead that is not.
+    /// The node's clock minus ours, measured when a message arrived. Latency can make a clock seem behind, but never ahead.
     pub clock_offset_ms: i64,
     pub revoked: bool,
-    /// Of its agent; empty while there has been no session.
+    /// The agent's version. Empty until it has connected.
     pub version: String,
-    /// What its agent knows to do, as it said itself ([`quorate_proto::limits::PROTOCOL`]).
+    /// The protocol version that the agent announced ([`quorate_proto::limits::PROTOCOL`]).
     pub protocol: u32,
 }
 
 impl AgentState {
-    /// Of its machine, as it reports it; empty before it has.
+    /// The machine's architecture. Empty until the first report.
     pub fn architecture(&self) -> &str {
         let host = self.report.as_ref().and_then(|it| it.host.as_ref());
         host.map_or("", |host| host.architecture.as_str())
@@ -37,9 +37,9 @@ pub trait Agents: Send + Sync + 'static {
     /// Every enrolled node.
     fn all(&self) -> Vec<AgentState>;
     fn get(&self, name: &str) -> Option<AgentState>;
-    /// Never waits; an agent that is away or whose queue is full is an error, and the message is sent again later.
+    /// Never blocks. Fails if the agent is disconnected or its queue is full, and the caller then retries later.
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem>;
-    /// Takes this identity back and ends its session, unless that was done before or the name has enrolled anew.
+    /// Revokes this identity and ends its session, unless it is already revoked or the name was enrolled again.
     async fn revoke(&self, who: &str, name: &str, node_id: &str) -> Result<(), Problem>;
 }
 
@@ -49,6 +49,6 @@ pub enum AgentEvent {
     Disconnected(String),
     Reported(String),
     Progress(String, OrderProgress),
-    /// With the time when it came, in Unix milliseconds: compared with that of reports.
+    /// Includes the time of arrival in Unix milliseconds, for comparison with reports.
     Done(String, Box<OrderDone>, u64, Share),
 }

@@ -3,19 +3,18 @@
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// When the process began to count, and the time of day then.
+/// The instant of the first use, and the wall-clock time at that instant.
 static START: LazyLock<(Instant, u64)> = LazyLock::new(|| {
     let now = u64::try_from(crate::clock::unix_ms()).unwrap_or_default();
     (Instant::now(), now)
 });
 
-/// The coordinator's clock as the planner takes it: it does not jump when the time of day is set, which would make everything look
-/// silent, or fresh, for as long as the jump was.
+/// The planner's clock. It does not jump when the system time is set, which would make every node seem silent or every report fresh.
 pub fn now_ms() -> u64 {
     ms_of(Instant::now())
 }
 
-/// The same clock's time of this moment; moments compare as their times do.
+/// Converts an instant to this clock, preserving order.
 pub fn ms_of(at: Instant) -> u64 {
     let (start, start_ms) = *START;
     let since = at.saturating_duration_since(start).as_millis();
@@ -28,7 +27,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn times_are_as_far_apart_as_moments() {
+    fn conversion_preserves_intervals() {
         let begun = now_ms();
         let now = Instant::now();
         let later = now + Duration::from_millis(1_500);

@@ -1,5 +1,4 @@
-//! The handle that the clusters' loops and the operators' requests share: the store, the agents, the clock and the in-
-//! memory caches.
+//! The handle that the clusters' loops and the operators' requests share: the store, the agents, the clock and the caches.
 
 pub mod inbox;
 mod per_cluster;
@@ -35,19 +34,19 @@ use tokio::task::JoinSet;
 /// How long an answer may take beyond the order's own timeout, for the round trip.
 const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 
-/// Unix milliseconds; a test gives one that follows its own time.
+/// Returns Unix milliseconds. Tests supply a virtual clock.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// New identifiers, which sort by their age; a simulation gives ones that follow from its seed.
+/// Generates IDs that sort by age. A simulation derives them from its seed.
 pub type Ids = Arc<dyn Fn() -> ulid::Ulid + Send + Sync>;
 
-/// Who decides: the planner. A simulation puts one in its place that sees or does less, to prove that this is noticed.
+/// The planner. A simulation substitutes a faulty one to prove that its checks detect the fault.
 pub type Decide = Arc<dyn Fn(&Facts, &Intent, Time) -> Round + Send + Sync>;
 
 pub struct Shared {
     pub store: Arc<Store>,
     pub clock: Clock,
-    /// Since when this coordinator has listened to agents.
+    /// When this coordinator started listening to agents.
     pub started_ms: u64,
     pub ids: Ids,
     pub decide: Decide,
@@ -57,10 +56,10 @@ pub struct Shared {
     pub epoch: u64,
     pub version: String,
     loops: Mutex<BTreeMap<String, mpsc::Sender<LoopEvent>>>,
-    /// Operations under way.
+    /// The event streams of running operations.
     pub operation_events: OperationEvents,
     pub status_events: StatusEvents,
-    asks: Mutex<BTreeMap<String, PendingQuery>>,
+    queries: Mutex<BTreeMap<String, PendingQuery>>,
     homes: Mutex<NodeIndex>,
     pub cache: ClusterCache,
     pub timers: PerCluster<Timers>,
@@ -70,21 +69,21 @@ pub struct Shared {
     pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
 }
 
-/// Who was asked, and where the answer goes.
+/// The node that was queried, and the channel for its answer.
 struct PendingQuery {
     node: String,
     answer: oneshot::Sender<OrderDone>,
 }
 
-/// Forgets the question when it ends, also with a caller that has gone.
+/// Removes the pending query on drop, even if the caller was cancelled.
 struct QueryGuard<'a> {
-    asks: &'a Mutex<BTreeMap<String, PendingQuery>>,
+    queries: &'a Mutex<BTreeMap<String, PendingQuery>>,
     id: String,
 }
 
 impl Drop for QueryGuard<'_> {
     fn drop(&mut self) {
-        lock(self.asks).remove(&self.id);
+        lock(self.queries).remove(&self.id);
     }
 }
 
@@ -111,7 +110,7 @@ impl Shared {
             loops: Mutex::default(),
             operation_events: OperationEvents::default(),
             status_events: StatusEvents::default(),
-            asks: Mutex::default(),
+            queries: Mutex::default(),
             homes: Mutex::default(),
             cache: ClusterCache::default(),
             timers: PerCluster::default(),
@@ -142,15 +141,15 @@ impl Shared {
         (self.clock)()
     }
 
-    /// Runs until the engine stops.
+    /// Spawns a task that runs until the engine stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = lock(&self.tasks);
-        // Those that have ended would be kept otherwise.
+        // Reap finished tasks, which would otherwise accumulate.
         while tasks.try_join_next().is_some() {}
         tasks.spawn(task);
     }
 
-    /// Ends all tasks at their next await, as a crash would: what is durable is what a next start goes on from.
+    /// Aborts all tasks at their next await, as a crash would. The next start continues from the store.
     pub fn stop(&self) {
         lock(&self.tasks).abort_all();
         lock(&self.loops).clear();
@@ -162,12 +161,12 @@ impl Shared {
         self.store.read(&Key::cluster(name)).map_err(stored)
     }
 
-    /// For those who only read it, and often.
+    /// The cached record, for frequent read-only access.
     pub fn cached_cluster(&self, name: &str) -> Result<Option<CachedCluster>, Problem> {
         self.cache.get(&self.store, name).map_err(stored)
     }
 
-    /// Of all clusters that can be read.
+    /// The cached records of all readable clusters.
     pub fn cached_clusters(&self) -> Vec<CachedCluster> {
         let names = self
             .store
@@ -196,7 +195,7 @@ impl Shared {
         Ok(found.into_iter().map(|(_, record)| record).collect())
     }
 
-    /// That one, which there must be; without a name all.
+    /// The named cluster, which must exist, or all clusters if `name` is empty.
     pub fn clusters_named(&self, name: &str) -> Result<Vec<ClusterRecord>, Problem> {
         if name.is_empty() {
             return self.clusters();
@@ -208,7 +207,7 @@ impl Shared {
         self.store.read(&Key::operation(id)).map_err(stored)
     }
 
-    /// The operation under way, unless it was cancelled: whoever asks for the same again gets a new one.
+    /// The running operation, unless it was cancelled. Repeating a cancelled request starts a new operation.
     pub fn running_operation(&self, record: &ClusterRecord) -> Result<Option<String>, Problem> {
         let Some(id) = &record.operation else {
             return Ok(None);
@@ -242,7 +241,7 @@ impl Shared {
 
     // ---- loops
 
-    /// False: another loop reads the cluster's inbox.
+    /// Registers the inbox of a cluster's loop. Returns false if another loop is registered.
     pub fn register(&self, cluster: &str, inbox: mpsc::Sender<LoopEvent>) -> bool {
         let mut loops = lock(&self.loops);
         let is_free = loops.get(cluster).is_none_or(mpsc::Sender::is_closed);
@@ -252,8 +251,8 @@ impl Shared {
         is_free
     }
 
-    /// Whether the cluster was forgotten, and so its loop is to end. Under the lock: whoever makes another of that name writes it
-    /// first and then looks for a loop, so either this one stays or they find none.
+    /// Unregisters the loop and returns true if the cluster was forgotten. A new cluster of that name is written before its loop is looked
+    /// up, so under the lock either this loop stays or the lookup finds none.
     pub fn retire(&self, cluster: &str) -> bool {
         let mut loops = lock(&self.loops);
         let gone = self.store.revision_of(&Key::cluster(cluster)).is_none();
@@ -268,28 +267,28 @@ impl Shared {
         lock(&self.loops).get(cluster).cloned()
     }
 
-    /// Events that wait for the loops of all clusters.
+    /// The number of events that are queued for all clusters' loops.
     pub fn events_waiting(&self) -> usize {
         let loops = lock(&self.loops);
         let waiting = |inbox: &mpsc::Sender<LoopEvent>| inbox.max_capacity() - inbox.capacity();
         loops.values().map(waiting).sum()
     }
 
-    /// A wake-up may be dropped when the loop is behind: it looks at everything anyway.
+    /// A wake-up may be dropped if the inbox is full, because the next round observes everything anyway.
     pub fn wake(&self, cluster: &str) {
         if let Some(inbox) = self.inbox(cluster) {
             let _ = inbox.try_send(LoopEvent::Wake);
         }
     }
 
-    /// The cluster that this node is part of. Asked for every event of every agent.
+    /// The cluster that this node belongs to. This is called for every event of every agent.
     pub fn cluster_of(&self, node: &str) -> Option<String> {
-        let mut directory = lock(&self.homes);
-        let home = directory.look(&self.store, &self.cache).get(node);
-        home.map(|home| home.cluster.clone())
+        let mut index = lock(&self.homes);
+        let placement = index.look(&self.store, &self.cache).get(node);
+        placement.map(|placement| placement.cluster.clone())
     }
 
-    /// Where each node is that is part of a cluster.
+    /// The cluster and roles of every node that belongs to a cluster.
     pub fn homes(&self) -> Arc<Homes> {
         Arc::clone(lock(&self.homes).look(&self.store, &self.cache))
     }
@@ -321,19 +320,19 @@ impl Shared {
         let message = coordinator_message::Message::Acknowledge(quorate_proto::v1::Acknowledge {
             id: id.to_owned(),
         });
-        // An agent that is away reports the result again when it is back.
+        // A disconnected agent reports the result again when it reconnects.
         let _ = self.send(node, message);
     }
 
-    /// Whether it is on its way; if not, it is to be said again.
+    /// Sends the report interval. Returns false if it must be sent again.
     pub fn pace(&self, node: &str, pace: quorate_proto::v1::Pace) -> bool {
         self.send(node, coordinator_message::Message::Pace(pace))
             .is_ok()
     }
 
-    /// Sends a short order and waits for its result, which nobody keeps. For reads and for secrets.
+    /// Sends a short order and waits for its result, which is not stored. Used for reads and for secrets.
     pub async fn ask(&self, node: &str, order: Order) -> Result<OrderDone, Problem> {
-        let patience = Duration::from_secs(order.timeout_seconds.into()) + ANSWER_MARGIN;
+        let timeout = Duration::from_secs(order.timeout_seconds.into()) + ANSWER_MARGIN;
         let id = order.id.clone();
         let kind = order
             .action
@@ -344,14 +343,14 @@ impl Shared {
             node: node.to_owned(),
             answer,
         };
-        lock(&self.asks).insert(id.clone(), ask);
-        let _asked = QueryGuard {
-            asks: &self.asks,
+        lock(&self.queries).insert(id.clone(), ask);
+        let _guard = QueryGuard {
+            queries: &self.queries,
             id,
         };
         self.deliver(node, order, Vec::new())
             .map_err(|problem| problem.at(node))?;
-        match tokio::time::timeout(patience, result).await {
+        match tokio::time::timeout(timeout, result).await {
             Ok(Ok(done)) => {
                 if let Some(result) = &done.result {
                     tracing::info!(
@@ -370,7 +369,7 @@ impl Shared {
                 "agent-no-answer",
                 format!(
                     "{node} did not answer {kind} within {} s",
-                    patience.as_secs()
+                    timeout.as_secs()
                 ),
             )
             .at(node)
@@ -379,23 +378,23 @@ impl Shared {
         }
     }
 
-    /// Gives the result to whoever asked this node, and acknowledges it; hands it back if nobody did. Another node's word is not the answer,
-    /// whatever id it carries.
+    /// Passes the result to the query that waits for it, and acknowledges it. Returns the result if no query waits for it from this node: a
+    /// result from another node is not accepted, whatever its ID.
     pub fn answer(&self, node: &str, done: Box<OrderDone>) -> Option<Box<OrderDone>> {
         let id = done
             .result
             .as_ref()
             .map(|result| result.id.clone())
             .unwrap_or_default();
-        let mut asks = lock(&self.asks);
-        if asks.get(&id).is_none_or(|ask| ask.node != node) {
+        let mut queries = lock(&self.queries);
+        if queries.get(&id).is_none_or(|ask| ask.node != node) {
             return Some(done);
         }
-        if let Some(ask) = asks.remove(&id) {
-            // The asker may have lost patience.
+        if let Some(ask) = queries.remove(&id) {
+            // The query may have timed out.
             let _ = ask.answer.send(*done);
         }
-        drop(asks);
+        drop(queries);
         self.acknowledge(node, &id);
         None
     }

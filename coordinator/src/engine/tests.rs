@@ -1,4 +1,4 @@
-//! The engine over a small world: whole operations, in virtual time.
+//! Tests of whole operations against fake agents, in virtual time.
 
 pub use harness::*;
 
@@ -29,7 +29,7 @@ mod panics;
 mod several;
 mod silent;
 
-/// As from a backup that was made when the cluster's record was this one.
+/// Simulates restoring a backup that contains `record`.
 async fn restore(world: &World, store: &Store, record: &ClusterRecord) {
     let put = Transaction::new().put(Key::cluster(&record.name), record);
     store.commit(put).await.expect("written");
@@ -38,7 +38,7 @@ async fn restore(world: &World, store: &Store, record: &ClusterRecord) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forms_three_then_five() {
+async fn creates_three_members_and_grows_to_five() {
     let (world, _, engine) = bootstrap(
         World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]),
         file(3, true),
@@ -62,9 +62,9 @@ async fn forms_three_then_five() {
     assert_eq!(cluster.load_balancers[0].backends.len(), 5);
 }
 
-/// What is late looks behind: that is for the node itself to tell.
+/// Latency makes a clock seem behind, so only the node itself can detect that case.
 #[tokio::test(start_paused = true)]
-async fn preflights_are_told_how_far_a_clock_is_ahead() {
+async fn preflight_orders_include_how_far_the_clock_is_ahead() {
     let world = World::new(&["n1", "n2", "n3"]);
     for (node, offset) in [("n1", 7_200_000), ("n2", -9_000)] {
         let mut state = world.state();
@@ -75,13 +75,13 @@ async fn preflights_are_told_how_far_a_clock_is_ahead() {
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     end(&engine, &operation).await;
     let state = world.state();
-    let told = state.nodes.values().map(|node| node.told_ahead_ms);
-    assert_eq!(told.collect::<Vec<_>>(), [7_200_000, 0, 0]);
+    let reported = state.nodes.values().map(|node| node.told_ahead_ms);
+    assert_eq!(reported.collect::<Vec<_>>(), [7_200_000, 0, 0]);
 }
 
-/// A machine that boots is looked for three times, within half a minute.
+/// A peer that may be booting is checked three times within half a minute.
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_is_away_for_a_moment_does_not_end_an_operation() {
+async fn a_briefly_unreachable_peer_does_not_fail_an_operation() {
     for (times, word) in [(2, "done"), (3, "failed")] {
         let world = World::new(&["n1", "n2", "n3"]);
         if let Some(node) = world.state().nodes.get_mut("n2") {
@@ -97,9 +97,9 @@ async fn a_peer_that_is_away_for_a_moment_does_not_end_an_operation() {
     }
 }
 
-/// Somebody has to lend a hand anyway: all that is wrong is told before the third look.
+/// The operator must act anyway, so all problems are reported before the third attempt.
 #[tokio::test(start_paused = true)]
-async fn who_is_unfit_is_told_without_waiting_for_who_is_away() {
+async fn a_permanent_preflight_failure_does_not_wait_for_retries() {
     let world = World::new(&["n1", "n2", "n3"]);
     for (node, unfit, peer_away) in [("n1", true, 0), ("n2", false, 3)] {
         if let Some(node) = world.state().nodes.get_mut(node) {
@@ -114,12 +114,15 @@ async fn who_is_unfit_is_told_without_waiting_for_who_is_away() {
     for part in ["port 2380 is in use", "n9 is not reachable"] {
         assert!(cause.contains(part), "no {part:?} in: {cause}");
     }
-    assert!(world.state().nodes["n2"].peer_away > 0, "looked for thrice");
+    assert!(
+        world.state().nodes["n2"].peer_away > 0,
+        "checked three times"
+    );
 }
 
-/// What a newcomer lets in only those can tell that are to come in.
+/// Only the members can check that a new node accepts their connections.
 #[tokio::test(start_paused = true)]
-async fn members_try_the_ports_of_a_newcomer() {
+async fn members_check_the_ports_of_a_new_node() {
     for (times, word) in [(2, "done"), (3, "failed")] {
         let (world, _, engine) =
             bootstrap(World::new(&["n1", "n2", "n3", "n4"]), file(3, false)).await;
@@ -130,14 +133,14 @@ async fn members_try_the_ports_of_a_newcomer() {
         let record = end(&engine, &operation).await;
         assert_eq!(record.state.word(), word, "{times}: {:?}", record.problem);
         let cause = record.problem.unwrap_or_default().cause;
-        let told = cause.contains("from n2, n4 is not reachable");
-        assert_eq!(told, times == 3, "{cause}");
+        let reported = cause.contains("from n2, n4 is not reachable");
+        assert_eq!(reported, times == 3, "{cause}");
     }
 }
 
-/// The last ones wait for more than half a minute, without an etcd that could run.
+/// The last nodes wait for more than half a minute before their etcd can start.
 #[tokio::test(start_paused = true)]
-async fn who_waits_long_for_its_turn_is_not_given_up() {
+async fn a_long_wait_for_the_membership_lock_does_not_abandon_a_join() {
     let names = ["n1", "n2", "n3", "n4", "n5", "n6", "n7"];
     let world = World::new(&names);
     let store = Arc::new(Store::in_memory());
@@ -153,8 +156,8 @@ async fn who_waits_long_for_its_turn_is_not_given_up() {
     converge(&engine, file(7, false)).await;
     assert_eq!(voters(&world), names);
     let done = &world.state().done;
-    let given_up = |kind: &str| kind == "remove-member" || kind == "reset";
-    assert!(!done.iter().any(|(_, kind)| given_up(kind)), "{done:?}");
+    let abandoned = |kind: &str| kind == "remove-member" || kind == "reset";
+    assert!(!done.iter().any(|(_, kind)| abandoned(kind)), "{done:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -164,19 +167,19 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    let ghost = || world.state().members.iter().any(|m| m.learner);
+    let has_learner = || world.state().members.iter().any(|m| m.learner);
     let tick = || tokio::time::sleep(Duration::from_millis(50));
-    while !ghost() || world.state().nodes["n2"].alive {
+    while !has_learner() || world.state().nodes["n2"].alive {
         tick().await;
     }
     let died = world.now_ms();
-    while ghost() {
+    while has_learner() {
         tick().await;
     }
     let gone_after_ms = world.now_ms() - died;
     assert!(gone_after_ms <= 15_000, "it stayed for {gone_after_ms} ms");
 
-    // The others go on without it, and it joins once it is back.
+    // The other nodes join without it, and it joins when it returns.
     let others = async {
         while voters(&world) != ["n1", "n3"] {
             tick().await;
@@ -199,9 +202,9 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
     assert_eq!(resets.count(), 1, "reset before it joined again");
 }
 
-/// Killed after every order in turn, started anew on the same store.
+/// The engine is killed after each order in turn, and restarted on the same store.
 #[tokio::test(start_paused = true)]
-async fn a_killed_engine_goes_on_from_the_store() {
+async fn a_killed_engine_resumes_from_the_store() {
     for kill_after in 1..22 {
         let world = World::new(&["n1", "n2", "n3"]);
         let store = Arc::new(Store::in_memory());
@@ -238,9 +241,9 @@ async fn a_killed_engine_goes_on_from_the_store() {
     }
 }
 
-/// The machine's clock was hours ahead until somebody set it.
+/// The clock was hours ahead before the restart.
 #[tokio::test(start_paused = true)]
-async fn a_pause_of_before_a_restart_ends() {
+async fn a_stored_backoff_is_capped_after_a_restart() {
     let world = World::new(&["n1"]);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
@@ -292,7 +295,7 @@ async fn refusals_name_the_numbers() {
     assert!(names.next.contains(command), "{names}");
     assert_eq!(voters(&world).len(), 3);
 
-    // A plan that was shown before somebody else applied.
+    // The plan was made before another apply.
     let stale = ApplyRequest {
         plan: Some(PlanRequest {
             file: file(3, false) + "snapshots: {every: never}\n",

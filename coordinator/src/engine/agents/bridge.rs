@@ -63,7 +63,7 @@ fn connected(name: String, id: String, view: &NodeView) -> AgentState {
     }
 }
 
-/// Reports of that very millisecond may have been made before the result; one that was made after it takes longer than that.
+/// The millisecond after `at`. A report from the same millisecond as a result may have been made before it.
 fn after(at: Instant) -> u64 {
     ms_of(at).saturating_add(1)
 }
@@ -90,7 +90,7 @@ impl Agents for Bridge {
                 format!("cannot reach the agent of {name}: {error}"),
             )
             .at(name)
-            .because("the machine is down, its agent is stopped, or the network to it is cut")
+            .because("the machine is down, its agent is stopped, or the network to it is down")
             .next(format!("on {name}: systemctl status quorate-agent"))
         })
     }
@@ -101,7 +101,7 @@ impl Agents for Bridge {
         }
         let node = self.authority.revoke_node(who, name).await?;
         self.sessions
-            .revoke(&node, "this node left its cluster")
+            .revoke(&node, "this node was removed from its cluster")
             .await;
         Ok(())
     }

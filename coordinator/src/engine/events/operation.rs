@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::sync::{broadcast, mpsc, watch};
 
-/// Lines of the log that a watcher may be behind before it skips some.
+/// How many log lines a watcher may lag before it skips some.
 const LINES: usize = 1_024;
 
 pub type Nodes = BTreeMap<NodeName, Progress>;
 
 #[derive(Clone, Debug, Default)]
 pub struct State {
-    /// None: nothing has been told of it in this run.
+    /// `None` until this process has published the operation's state.
     pub operation: Option<OperationInfo>,
     pub nodes: Arc<Nodes>,
 }
@@ -26,7 +26,7 @@ pub struct Line {
     pub text: String,
 }
 
-/// By the operations' ids: those under way.
+/// The channels of the running operations, by operation ID.
 #[derive(Default)]
 pub struct OperationEvents(Mutex<BTreeMap<String, Channel>>);
 
@@ -35,14 +35,14 @@ struct Channel {
     lines: broadcast::Sender<Line>,
 }
 
-/// One watcher's ends.
+/// One watcher's receivers.
 pub struct Watch {
     state: watch::Receiver<State>,
     lines: broadcast::Receiver<Line>,
-    /// What it was told last.
-    told: State,
-    /// Whether it wants all nodes in each event, as older command lines do.
-    whole: bool,
+    /// The state that was last sent.
+    reported: State,
+    /// Whether each event includes all nodes, as older CLIs expect.
+    all_nodes: bool,
 }
 
 impl Channel {
@@ -55,14 +55,14 @@ impl Channel {
 }
 
 impl OperationEvents {
-    pub fn watch(&self, operation: &str, whole: bool) -> Watch {
+    pub fn watch(&self, operation: &str, all_nodes: bool) -> Watch {
         let mut all = lock(&self.0);
         let channel = all.entry(operation.to_owned()).or_insert_with(Channel::new);
         Watch {
             state: channel.state.subscribe(),
             lines: channel.lines.subscribe(),
-            told: State::default(),
-            whole,
+            reported: State::default(),
+            all_nodes,
         }
     }
 
@@ -77,7 +77,7 @@ impl OperationEvents {
 
     pub fn line(&self, operation: &str, node: &str, text: String) {
         if let Some(channel) = lock(&self.0).get(operation) {
-            // Without a watcher nobody misses it.
+            // Sending fails only if there is no watcher.
             let _ = channel.lines.send(Line {
                 node: node.to_owned(),
                 text,
@@ -85,7 +85,7 @@ impl OperationEvents {
         }
     }
 
-    /// It has ended: watchers' streams end once they have read what is there.
+    /// Closes the operation's channel. Each stream ends after its remaining events.
     pub fn end(&self, operation: &str) {
         lock(&self.0).remove(operation);
     }
@@ -97,7 +97,7 @@ impl OperationEvents {
 }
 
 impl Watch {
-    /// Until the operation has ended or nobody reads any more. `first` is how the record has it.
+    /// Streams events until the operation ends or the receiver is dropped. `first` comes from the stored record.
     pub async fn stream_to(
         mut self,
         first: OperationInfo,
@@ -117,7 +117,7 @@ impl Watch {
 
     async fn next(&mut self) -> Option<OperationEvent> {
         loop {
-            // What was said before the end comes before it.
+            // Log lines are sent before the final state.
             let line = tokio::select! {
                 biased;
                 line = self.lines.recv() => line,
@@ -126,7 +126,7 @@ impl Watch {
             match line {
                 Ok(line) => {
                     return Some(OperationEvent {
-                        operation: self.told.operation.clone(),
+                        operation: self.reported.operation.clone(),
                         line: line.text,
                         line_node: line.node,
                         ..OperationEvent::default()
@@ -141,26 +141,26 @@ impl Watch {
         }
     }
 
-    /// The nodes that are not as this watcher was told last. `operation` is how the record has it, which hears of the end first.
+    /// An event with the nodes that changed since the last one. `operation` comes from the stored record, which shows the end first.
     fn changes(&mut self, operation: Option<OperationInfo>) -> OperationEvent {
         let state = self.state.borrow_and_update().clone();
-        let told = std::mem::replace(&mut self.told, state);
-        if operation.as_ref().is_some_and(is_over) || self.told.operation.is_none() {
-            self.told.operation = operation;
+        let reported = std::mem::replace(&mut self.reported, state);
+        if operation.as_ref().is_some_and(is_finished) || self.reported.operation.is_none() {
+            self.reported.operation = operation;
         }
         let is_new = |(name, progress): &(&NodeName, &Progress)| {
-            self.whole || told.nodes.get(*name) != Some(*progress)
+            self.all_nodes || reported.nodes.get(*name) != Some(*progress)
         };
-        let new = self.told.nodes.iter().filter(is_new);
+        let new = self.reported.nodes.iter().filter(is_new);
         OperationEvent {
-            operation: self.told.operation.clone(),
+            operation: self.reported.operation.clone(),
             nodes: new.map(|(name, progress)| wire(name, progress)).collect(),
             ..OperationEvent::default()
         }
     }
 }
 
-fn is_over(operation: &OperationInfo) -> bool {
+fn is_finished(operation: &OperationInfo) -> bool {
     operation.finished_unix_ms != 0
 }
 
@@ -203,77 +203,76 @@ mod tests {
         }
     }
 
-    /// However many nodes there are, and whoever else watches.
     #[tokio::test]
-    async fn one_nodes_step_is_one_node_to_tell() {
-        let watched = OperationEvents::default();
-        watched.state(&info("running"), nodes(10_000, &[]));
-        let (to, mut told) = mpsc::channel(1);
-        let task = tokio::spawn(watched.watch("o", false).stream_to(info("running"), to));
-        let first = told.recv().await.unwrap().unwrap();
-        assert_eq!(first.nodes.len(), 10_000, "who comes later is told all");
-        watched.state(&info("running"), nodes(10_000, &[7]));
-        let next = told.recv().await.unwrap().unwrap();
+    async fn an_event_contains_only_the_changed_node() {
+        let publisher = OperationEvents::default();
+        publisher.state(&info("running"), nodes(10_000, &[]));
+        let (to, mut reported) = mpsc::channel(1);
+        let task = tokio::spawn(publisher.watch("o", false).stream_to(info("running"), to));
+        let first = reported.recv().await.unwrap().unwrap();
+        assert_eq!(first.nodes.len(), 10_000, "a late watcher gets all nodes");
+        publisher.state(&info("running"), nodes(10_000, &[7]));
+        let next = reported.recv().await.unwrap().unwrap();
         let names: Vec<_> = next.nodes.iter().map(|it| it.node.as_str()).collect();
         assert_eq!(names, ["w00007"]);
-        watched.line("o", "w1", "joins".to_owned());
-        watched.state(&info("done"), nodes(10_000, &[7, 8]));
-        watched.end("o");
-        let said = told.recv().await.unwrap().unwrap();
-        assert_eq!((said.line.as_str(), said.nodes.len()), ("joins", 0));
-        let last = told.recv().await.unwrap().unwrap();
+        publisher.line("o", "w1", "joins".to_owned());
+        publisher.state(&info("done"), nodes(10_000, &[7, 8]));
+        publisher.end("o");
+        let logged = reported.recv().await.unwrap().unwrap();
+        assert_eq!((logged.line.as_str(), logged.nodes.len()), ("joins", 0));
+        let last = reported.recv().await.unwrap().unwrap();
         assert_eq!(last.operation.unwrap().state, "done");
         assert_eq!(last.nodes.len(), 1);
-        assert!(told.recv().await.is_none());
+        assert!(reported.recv().await.is_none());
         task.await.unwrap();
     }
 
-    /// It shows what an event has, and nothing else.
+    /// An older CLI shows only the nodes in the latest event.
     #[tokio::test]
-    async fn an_older_command_line_is_told_all_each_time() {
-        let watched = OperationEvents::default();
-        watched.state(&info("running"), nodes(50, &[]));
-        let (to, mut told) = mpsc::channel(1);
-        tokio::spawn(watched.watch("o", true).stream_to(info("running"), to));
+    async fn an_older_cli_gets_all_nodes_in_each_event() {
+        let publisher = OperationEvents::default();
+        publisher.state(&info("running"), nodes(50, &[]));
+        let (to, mut reported) = mpsc::channel(1);
+        tokio::spawn(publisher.watch("o", true).stream_to(info("running"), to));
         for joins in [&[][..], &[7], &[7, 8]] {
-            watched.state(&info("running"), nodes(50, joins));
-            let event = told.recv().await.unwrap().unwrap();
+            publisher.state(&info("running"), nodes(50, joins));
+            let event = reported.recv().await.unwrap().unwrap();
             assert_eq!(event.nodes.len(), 50);
         }
     }
 
-    /// Its record is written before watchers are told.
+    /// The record is written before watchers are notified.
     #[tokio::test]
-    async fn an_end_that_only_the_record_has_is_told() {
-        let watched = OperationEvents::default();
-        watched.state(&info("running"), nodes(1, &[]));
+    async fn an_end_that_is_only_in_the_record_is_reported() {
+        let publisher = OperationEvents::default();
+        publisher.state(&info("running"), nodes(1, &[]));
         let ended = OperationInfo {
             finished_unix_ms: 1,
             ..info("done")
         };
-        let (to, mut told) = mpsc::channel(1);
-        let watch = watched.watch("o", false);
-        watched.end("o");
+        let (to, mut reported) = mpsc::channel(1);
+        let watch = publisher.watch("o", false);
+        publisher.end("o");
         watch.stream_to(ended.clone(), to).await;
-        let event = told.recv().await.unwrap().unwrap();
+        let event = reported.recv().await.unwrap().unwrap();
         assert_eq!(event.operation, Some(ended));
     }
 
     #[tokio::test]
-    async fn who_does_not_read_is_told_the_sum_of_it() {
-        let watched = OperationEvents::default();
-        let (to, mut told) = mpsc::channel(1);
-        let task = tokio::spawn(watched.watch("o", false).stream_to(info("running"), to));
+    async fn a_slow_watcher_gets_merged_events() {
+        let publisher = OperationEvents::default();
+        let (to, mut reported) = mpsc::channel(1);
+        let task = tokio::spawn(publisher.watch("o", false).stream_to(info("running"), to));
         for n in 0..2 * LINES {
-            watched.state(&info("running"), nodes(50, &[n % 50]));
-            watched.line("o", "w1", "x".to_owned());
+            publisher.state(&info("running"), nodes(50, &[n % 50]));
+            publisher.line("o", "w1", "x".to_owned());
             tokio::task::yield_now().await;
         }
-        watched.state(&info("done"), nodes(50, &[]));
-        watched.end("o");
+        publisher.state(&info("done"), nodes(50, &[]));
+        publisher.end("o");
         let mut events = 0;
         let mut mirror = BTreeMap::new();
-        while let Some(event) = told.recv().await {
+        while let Some(event) = reported.recv().await {
             events += 1;
             let nodes = event.unwrap().nodes.into_iter();
             mirror.extend(nodes.map(|it| (it.node, it.phase)));
@@ -281,7 +280,7 @@ mod tests {
         assert!(events <= LINES + 8, "{events} events were kept for it");
         assert_eq!(mirror.len(), 50);
         assert!(mirror.values().all(|phase| phase == "waiting"));
-        assert_eq!(watched.count(), 0);
+        assert_eq!(publisher.count(), 0);
         task.await.unwrap();
     }
 }

@@ -7,15 +7,15 @@ use quorate_planner::progress::Progress;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Three reports of an agent at work, which come twice a second: a wait that survives these is one.
-const MOMENT_MS: u64 = 1_500;
+/// The duration of three agent reports during an operation. Shorter waits are not reported.
+const DEBOUNCE_MS: u64 = 1_500;
 
 #[derive(Default)]
 pub struct ProgressReporter {
-    /// Whose it is.
+    /// The ID of the operation.
     pub operation: String,
     nodes: Arc<Nodes>,
-    /// Nodes with nothing at work that are still told of as they were before: since when.
+    /// Since when each waiting node has waited while its previous progress is still reported.
     idle: BTreeMap<NodeName, Time>,
 }
 
@@ -32,7 +32,7 @@ impl ProgressReporter {
         self.nodes.is_empty()
     }
 
-    /// What is to be told of all nodes, if that is something new.
+    /// Returns the progress of all nodes, if it has changed.
     pub fn take(
         &mut self,
         observed: &BTreeMap<NodeName, Progress>,
@@ -51,19 +51,19 @@ impl ProgressReporter {
     }
 
     fn one<'a>(&'a mut self, name: &NodeName, observed: &'a Progress, now: Time) -> &'a Progress {
-        let Some(told) = self.nodes.get(name) else {
+        let Some(reported) = self.nodes.get(name) else {
             return observed;
         };
         // A ready node's detail is what the whole operation waits for.
         let waits =
             observed.idle || (observed.phase == Phase::Ready && !observed.detail.is_empty());
-        if !waits || observed == told {
+        if !waits || observed == reported {
             self.idle.remove(name);
             return observed;
         }
         let since = *self.idle.entry(name.clone()).or_insert(now);
-        if now.since(since) < MOMENT_MS {
-            told
+        if now.since(since) < DEBOUNCE_MS {
+            reported
         } else {
             observed
         }
@@ -83,13 +83,13 @@ mod tests {
         }
     }
 
-    /// What is told of one node, observation by observation.
-    fn told(observations: &[(u64, &Progress)]) -> Vec<String> {
-        let mut told = ProgressReporter::default();
+    /// The details that are reported for one node over these observations.
+    fn reported(observations: &[(u64, &Progress)]) -> Vec<String> {
+        let mut reported = ProgressReporter::default();
         let mut lines = Vec::new();
         for (at, observed) in observations {
             let nodes = BTreeMap::from([(NodeName("n1".into()), (*observed).clone())]);
-            if let Some(nodes) = told.take(&nodes, Time(*at)) {
+            if let Some(nodes) = reported.take(&nodes, Time(*at)) {
                 lines.extend(nodes.values().map(|it| it.detail.clone()));
             }
         }
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_between_two_steps_is_not_told() {
+    fn a_short_wait_between_two_steps_is_not_reported() {
         let (one, two) = (
             progress(Phase::Install, "installing", false),
             progress(Phase::Join, "joining", false),
@@ -105,17 +105,17 @@ mod tests {
         let turn = progress(Phase::Waiting, "its turn", true);
         let other = progress(Phase::Waiting, "n2 first", true);
         let steps = [(0, &one), (500, &turn), (900, &other), (1_900, &two)];
-        assert_eq!(told(&steps), ["installing", "joining"]);
+        assert_eq!(reported(&steps), ["installing", "joining"]);
     }
 
     #[test]
-    fn a_wait_that_lasts_is_told_with_its_latest_reason() {
+    fn a_long_wait_is_reported_with_its_latest_reason() {
         let work = progress(Phase::Install, "installing", false);
         let turn = progress(Phase::Waiting, "its turn", true);
         let other = progress(Phase::Waiting, "n2 first", true);
         let lasts = [(0, &work), (10, &turn), (500, &other), (1_510, &other)];
-        assert_eq!(told(&lasts), ["installing", "n2 first"]);
-        // Each wait counts from its own beginning.
+        assert_eq!(reported(&lasts), ["installing", "n2 first"]);
+        // Each wait is timed from its own start.
         let twice = [
             (0, &work),
             (10, &turn),
@@ -123,9 +123,9 @@ mod tests {
             (1_500, &turn),
             (2_900, &turn),
         ];
-        assert_eq!(told(&twice), ["installing"]);
+        assert_eq!(reported(&twice), ["installing"]);
         assert_eq!(
-            told(&[(0, &turn), (1, &turn)]),
+            reported(&[(0, &turn), (1, &turn)]),
             ["its turn"],
             "the first state at once"
         );
@@ -137,16 +137,16 @@ mod tests {
         let short = progress(Phase::Ready, "n1 is being changed", false);
         let long = progress(Phase::Ready, "soaking", false);
         let steps = [(0, &step), (10, &short), (500, &long), (1_600, &long)];
-        assert_eq!(told(&steps), ["probing", "soaking"]);
+        assert_eq!(reported(&steps), ["probing", "soaking"]);
     }
 
     #[test]
-    fn ends_are_told_at_once() {
+    fn final_states_are_reported_at_once() {
         let work = progress(Phase::Finish, "finishing", false);
         let ready = progress(Phase::Ready, "", false);
         let failed = progress(Phase::Failed, "failed", false);
         assert_eq!(
-            told(&[(0, &work), (1, &ready), (2, &failed)]),
+            reported(&[(0, &work), (1, &ready), (2, &failed)]),
             ["finishing", "", "failed"]
         );
     }

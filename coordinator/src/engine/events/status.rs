@@ -9,25 +9,25 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-/// Each compares all nodes that it watches whenever one of them has moved.
+/// The limit on watchers. Each one compares all of its nodes whenever one changes.
 pub const WATCHERS: usize = 64;
 
-/// A cluster as it was seen: its nodes, and all else.
+/// A cluster's status, split into its nodes and the rest.
 #[derive(Default)]
 pub struct StatusSnapshot {
     pub rest: ClusterStatus,
     pub nodes: Vec<ClusterNodeStatus>,
 }
 
-/// How often something has moved: the record, and what a round of the cluster looked at.
+/// The version of a cluster's status: the record's revision and the number of rounds.
 pub type Count = (Revision, u64);
 
 pub struct StatusEvents {
     counts: Mutex<BTreeMap<String, u64>>,
     any: watch::Sender<()>,
-    /// The last look at each cluster, for as long as a watcher holds it: all of them share one.
-    looks: tokio::sync::Mutex<BTreeMap<String, (Count, Weak<StatusSnapshot>)>>,
-    places: Arc<Semaphore>,
+    /// The latest snapshot of each cluster, which all watchers share. It lives for as long as one of them holds it.
+    snapshots: tokio::sync::Mutex<BTreeMap<String, (Count, Weak<StatusSnapshot>)>>,
+    permits: Arc<Semaphore>,
 }
 
 impl Default for StatusEvents {
@@ -35,14 +35,14 @@ impl Default for StatusEvents {
         StatusEvents {
             counts: Mutex::default(),
             any: watch::Sender::default(),
-            looks: tokio::sync::Mutex::default(),
-            places: Arc::new(Semaphore::new(WATCHERS)),
+            snapshots: tokio::sync::Mutex::default(),
+            permits: Arc::new(Semaphore::new(WATCHERS)),
         }
     }
 }
 
 impl StatusEvents {
-    /// After each round of a cluster.
+    /// Notifies the watchers. Called after each round of a cluster.
     pub fn moved(&self, cluster: &str) {
         let mut counts = lock(&self.counts);
         match counts.get_mut(cluster) {
@@ -70,44 +70,44 @@ impl StatusEvents {
 
     /// A watcher holds its permit for as long as it watches.
     pub fn admit_watcher(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
-            let what = format!("{WATCHERS} others watch the status already");
-            Problem::new("exhausted-watchers", what).next("quorate status, without --watch")
+        Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
+            let what = format!("the limit of {WATCHERS} status watchers is reached");
+            Problem::new("exhausted-watchers", what).next("run quorate status without --watch")
         })
     }
 
     pub fn watchers(&self) -> usize {
-        WATCHERS - self.places.available_permits()
+        WATCHERS - self.permits.available_permits()
     }
 
-    /// None: it was forgotten just now.
+    /// Returns a snapshot that is at least as new as `count`, or `None` if the cluster was just forgotten.
     pub async fn look(
         &self,
         cluster: &str,
         count: Count,
         status: impl FnOnce() -> Result<Option<ClusterStatus>, Problem>,
     ) -> Result<Option<Arc<StatusSnapshot>>, Problem> {
-        let mut looks = self.looks.lock().await;
-        let held = looks.get(cluster).filter(|(of, _)| *of >= count);
+        let mut snapshots = self.snapshots.lock().await;
+        let held = snapshots.get(cluster).filter(|(of, _)| *of >= count);
         if let Some(look) = held.and_then(|(_, look)| look.upgrade()) {
             return Ok(Some(look));
         }
         let Some(mut rest) = status()? else {
-            looks.remove(cluster);
+            snapshots.remove(cluster);
             return Ok(None);
         };
 
         let nodes = std::mem::take(&mut rest.nodes);
         let look = Arc::new(StatusSnapshot { rest, nodes });
-        if !looks.contains_key(cluster) {
-            looks.retain(|_, (_, held)| held.strong_count() > 0);
+        if !snapshots.contains_key(cluster) {
+            snapshots.retain(|_, (_, held)| held.strong_count() > 0);
         }
-        looks.insert(cluster.to_owned(), (count, Arc::downgrade(&look)));
+        snapshots.insert(cluster.to_owned(), (count, Arc::downgrade(&look)));
         Ok(Some(look))
     }
 }
 
-/// None: nothing that is shown has changed. More than one where there are many nodes.
+/// The events that turn `before` into `now`: none if they are equal, and several if many nodes changed.
 pub fn difference(
     cluster: &str,
     before: &StatusSnapshot,

@@ -1,5 +1,4 @@
-//! The mutable state of one cluster's loop. The functions of this layer, the operations and the controllers all work on
-//! it.
+//! The mutable state of one cluster's loop, which this layer, the operations and the controllers share.
 
 use super::pacer::Pacer;
 use crate::engine::events::progress::ProgressReporter;
@@ -15,9 +14,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 
-/// Pauses before the second and the third try: most hiccups pass in seconds.
-const PAUSE_MS: [u64; MAX_ATTEMPTS as usize] = [2_000, 10_000, 10_000];
-/// Questions that members have at a time: their agents take a few dozen, and have more to do.
+/// The backoff after each failed attempt. Most transient errors clear within seconds.
+const BACKOFF_MS: [u64; MAX_ATTEMPTS as usize] = [2_000, 10_000, 10_000];
+/// The limit on concurrent queries to members. Their agents accept a few dozen orders, and have other work.
 pub const ASKED_AT_ONCE: u32 = 16;
 
 pub struct Context {
@@ -69,8 +68,8 @@ impl Context {
             self.troubles = resumed(&operation.troubles, durable.now);
         }
         if durable.cancelled_by().is_some() {
-            for trouble in &mut self.troubles {
-                trouble.permanent |= trouble.kind.properties().starts_control_plane;
+            for failure in &mut self.troubles {
+                failure.permanent |= failure.kind.properties().starts_control_plane;
             }
         }
         Ok(Some(durable))
@@ -129,13 +128,13 @@ impl Context {
             Some(at) => self.troubles.remove(at).attempts + 1,
             None => 1,
         };
-        let pause = PAUSE_MS[(attempts as usize - 1).min(PAUSE_MS.len() - 1)];
+        let backoff = BACKOFF_MS[(attempts as usize - 1).min(BACKOFF_MS.len() - 1)];
         self.troubles.push(Trouble {
             subject: subject.clone(),
             kind,
             attempts,
             last_error: error,
-            retry_at: now.plus(pause),
+            retry_at: now.plus(backoff),
             permanent: false,
         });
         let last = self.troubles.len() - 1;
@@ -143,9 +142,9 @@ impl Context {
     }
 }
 
-/// Troubles of before a restart, after which the time of day may be an earlier one: no pause is longer than it was.
+/// Caps the retry times of stored failures at the longest backoff, because the clock may have been set back across a restart.
 fn resumed(troubles: &[Trouble], now: Time) -> Vec<Trouble> {
-    let latest = now.plus(PAUSE_MS.into_iter().max().unwrap_or_default());
+    let latest = now.plus(BACKOFF_MS.into_iter().max().unwrap_or_default());
     let known = troubles.iter().cloned();
     let known = known.map(|it| Trouble {
         retry_at: it.retry_at.min(latest),

@@ -8,11 +8,11 @@ use crate::store::{Key, Transaction};
 use quorate_proto::v1::{Order, Problem};
 use std::sync::Arc;
 
-/// Orders that are written by one transaction: enough that a cluster of thousands costs a few writes; each is a megabyte or two at most,
-/// and its orders are on their way while the next is written.
+/// The limit on orders in one transaction. A cluster of thousands of nodes then needs a few writes of at most a megabyte or two, and each
+/// batch is sent while the next is written.
 pub const ORDERS_TOGETHER: usize = 512;
 
-/// StoredView before they are sent: after a crash they are delivered again under the same ids.
+/// Stores the orders and then sends them. After a crash they are delivered again with the same IDs.
 pub async fn write_and_send(
     cx: &mut Context,
     view: &View,
@@ -46,18 +46,18 @@ pub async fn write_orders(
 
 pub fn send(cx: &mut Context, node: &str, order: &Order, sealed: Vec<u8>) {
     if let Err(problem) = cx.shared.deliver(node, order.clone(), sealed) {
-        tracing::info!(%node, order = %order.id, "delivered later: {}", problem.what);
+        tracing::info!(%node, order = %order.id, "delivery postponed: {}", problem.what);
         cx.undelivered.insert(node.to_owned());
     }
 }
 
-/// For all at once: thousands may come back while each has an order. Who is away is owed its orders when it connects.
+/// Resends undelivered orders in one pass, because thousands of agents may reconnect at once. Disconnected agents get theirs on reconnect.
 pub fn redeliver(cx: &mut Context, view: &View, interrupts: &mut Interrupts) {
     let mut owed = std::mem::take(&mut cx.undelivered);
     owed.retain(|node| view.agents.get(node).is_some_and(|it| it.connected));
     for pending in view.pending.values().filter(|it| owed.contains(&it.on)) {
         interrupts.sent.remove(&pending.order.id);
-        // Agents refuse orders of an earlier run of the coordinator; the order is still the one on record.
+        // Agents refuse orders from an earlier epoch. The stored order is unchanged.
         let mut order = pending.order.clone();
         order.epoch = cx.shared.epoch;
         send(cx, &pending.on, &order, Vec::new());

@@ -42,10 +42,10 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&SideStep]) -> Result
         }
     }
     send_in_batches(cx, view, &orders).await?;
-    let twins = DuplicateMachines::among(&view.agents);
+    let duplicates = DuplicateMachines::among(&view.agents);
     // The first orders are already on their way while the next ones are built.
     for nodes in new_nodes.chunks(ORDERS_TOGETHER) {
-        let orders = prerequisites::start_preflights(cx, view, nodes, &twins);
+        let orders = prerequisites::start_preflights(cx, view, nodes, &duplicates);
         send_in_batches(cx, view, &orders).await?;
     }
     Ok(written)

@@ -10,10 +10,10 @@ use quorate_planner::model::{LostWhen, NodeName, StepKind, Trouble};
 use quorate_proto::problem::ORDER_CANCELLED;
 use quorate_proto::v1::{OrderResult, Problem};
 
-/// An agent ends an order at its deadline itself; if nothing comes this long after that, the order counts as lost.
+/// An agent ends an order at its deadline. The order counts as lost if no result has arrived this long afterwards.
 const LOST_AFTER_DEADLINE_MS: u64 = 60_000;
-/// A node that is touched holds up the others: longer than an agent on a busy machine is silent, shorter than an order may take.
-const TOUCHED_SILENT_MS: u64 = 30_000;
+/// A node that is being updated blocks the others. This is longer than a busy agent's silence, and shorter than an order's timeout.
+const LONG_SILENCE_MS: u64 = 30_000;
 
 pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
     let problem = result
@@ -28,7 +28,7 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
     for line in &result.log_tail {
         cx.log(view, &pending.subject, &format!("  | {line}"));
     }
-    // An order of an earlier operation ran with what this one may have corrected.
+    // An order of an earlier operation used settings that this operation may have corrected.
     let operation = view.operation.as_ref();
     let earlier = operation.is_some_and(|it| it.id != pending.order.operation);
     let cancelled = problem.code == ORDER_CANCELLED;
@@ -37,25 +37,25 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
         return;
     }
     let subject = NodeName(pending.subject.clone());
-    let trouble = cx.record_failure(pending.step, &subject, problem.to_string(), view.now);
-    trouble.permanent = permanent;
+    let failure = cx.record_failure(pending.step, &subject, problem.to_string(), view.now);
+    failure.permanent = permanent;
     if pending.step == StepKind::Probe {
         limit_probe_attempts(cx, view.record.spec.probes);
     }
 }
 
-/// After as many tries as the file grants; every member fails at it by itself.
+/// Makes a probe failure permanent after the number of attempts in the cluster file. Each node is counted separately.
 fn limit_probe_attempts(cx: &mut Context, tries: u32) {
-    let proofs = cx
+    let probes = cx
         .troubles
         .iter_mut()
         .filter(|it| it.kind == StepKind::Probe);
-    for trouble in proofs {
-        trouble.permanent |= trouble.attempts >= tries;
+    for failure in probes {
+        failure.permanent |= failure.attempts >= tries;
     }
 }
 
-/// The join as a whole counts once, whichever of its orders failed how often.
+/// Records an abandoned join as one failure, however many of its orders failed.
 pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str) -> Step {
     let parts = [StepKind::StartMember, StepKind::PromoteMember];
     let is_part = |it: &Trouble| &it.subject == node && parts.contains(&it.kind);
@@ -70,7 +70,7 @@ pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str)
     Step::failed(operation, StepKind::AddMember, &node.0, problem, view.now)
 }
 
-/// Orders that will bring no result: their node is gone while the membership change has to go on, or they are long overdue.
+/// Deletes the orders that will return no result, because they are long overdue or a membership change cannot wait for their node.
 pub async fn expire_lost_orders(cx: &mut Context, view: &mut View) -> Result<(), Problem> {
     let started_ms = cx.shared.started_ms;
     let lost: Vec<_> = view
@@ -87,7 +87,7 @@ pub async fn expire_lost_orders(cx: &mut Context, view: &mut View) -> Result<(),
         if view.record.spec.node(&pending.on).is_none() {
             continue;
         }
-        let error = format!("{} gave no result", pending.on);
+        let error = format!("{} did not report a result", pending.on);
         let step = pending.step.properties().description;
         cx.log(view, &pending.subject, &format!("{step}: {error}"));
         if pending.step != StepKind::PromoteMember {
@@ -103,13 +103,13 @@ pub async fn expire_lost_orders(cx: &mut Context, view: &mut View) -> Result<(),
     Ok(())
 }
 
-/// Results that came while there was no coordinator are told to the next one: no order is older to it than itself.
+/// An order's age counts from this coordinator's start at the earliest, because agents report results that no coordinator received.
 fn is_lost(view: &View, pending: &OrderRecord, started_ms: u64) -> bool {
     let timeout_ms = u64::from(pending.order.timeout_seconds) * 1_000;
     let overdue = timeout_ms + LOST_AFTER_DEADLINE_MS;
     let age = view.now.0.saturating_sub(pending.sent_ms.max(started_ms));
     let node = view.facts.node(&NodeName(pending.on.clone()));
-    // The file that named it was corrected before anything was formed.
+    // The node was taken out of the cluster file before the bootstrap.
     if view.record.spec.node(&pending.on).is_none() {
         return true;
     }
@@ -123,6 +123,6 @@ fn is_lost(view: &View, pending: &OrderRecord, started_ms: u64) -> bool {
             let recovery = view.record.active.recovery();
             recovery.is_some_and(|it| it.gone.iter().any(|gone| gone.0 == pending.on))
         }
-        LostWhen::SilentForLong => node.is_silent(TOUCHED_SILENT_MS, view.now) || age > overdue,
+        LostWhen::SilentForLong => node.is_silent(LONG_SILENCE_MS, view.now) || age > overdue,
     }
 }

@@ -40,7 +40,7 @@ struct MembershipLock<'a> {
 }
 
 impl MembershipLock<'_> {
-    /// The slot and the first order are written together, on condition that nobody holds the slot.
+    /// Writes the lock and the first order in one transaction, which fails if the lock is held.
     async fn acquire(&mut self, change: &Change, step: &MembershipStep) -> Result<(), Problem> {
         let cluster = &self.view.record.name;
         let slot = SlotRecord {
@@ -94,14 +94,14 @@ impl MembershipLock<'_> {
         let before = &self.view.record;
         let mut record = ClusterRecord::clone(before);
         record.founded |= kind == Some(ChangeKind::Found);
-        // From here on a founder with an empty disk joins like any other.
+        // From now on a bootstrap node with an empty disk joins like any other node.
         record.formed |= kind == Some(ChangeKind::Join);
         if (record.founded, record.formed) != (before.founded, before.formed) {
             transaction = transaction.put(Key::cluster(&record.name), &record);
         }
         self.cx.commit(transaction).await?;
         let line = match kind {
-            Some(ChangeKind::Leave | ChangeKind::DropStray) => "is no member any more",
+            Some(ChangeKind::Leave | ChangeKind::DropStray) => "is no longer a member",
             Some(
                 ChangeKind::Found | ChangeKind::Join | ChangeKind::DropGhost | ChangeKind::Recover,
             )
@@ -139,8 +139,8 @@ impl MembershipLock<'_> {
         let transaction = history::record(&self.cx.shared.store, transaction, failed);
         self.cx.commit(transaction).await?;
         let line = match kind == Some(ChangeKind::Found) {
-            true => "the cluster is formed from the start",
-            false => "its join was given up; nothing of it is left in etcd",
+            true => "the bootstrap starts again",
+            false => "its join was abandoned, and it is not an etcd member",
         };
         let line = format!("{line}; the membership lock was released: {reason}");
         self.cx.log(self.view, &node.0, &line);

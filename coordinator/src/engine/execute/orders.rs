@@ -165,9 +165,9 @@ impl<'a> OrderBuilder<'a> {
                 let leaves = intent.is_leaving(node);
                 let forgotten = intent.shutdown().is_some();
                 let reason = match (forgotten, leaves) {
-                    (true, _) => "the cluster is given up",
-                    (false, true) => "it leaves the cluster",
-                    (false, false) => "its join was given up",
+                    (true, _) => "the cluster is being forgotten",
+                    (false, true) => "the node is being removed",
+                    (false, false) => "its join was abandoned",
                 };
                 let balances = spec.node(&node.0)?.config.load_balancer;
                 Action::Reset(Reset {
@@ -192,7 +192,7 @@ impl<'a> OrderBuilder<'a> {
             }),
             SideStep::StopServing { .. } => match self.record.active.recovery() {
                 None => Action::StopServing(StopServing {
-                    reason: "it leaves the cluster".into(),
+                    reason: "the node is being removed".into(),
                     for_good: false,
                 }),
                 Some(recovery) => Action::StopServing(StopServing {
@@ -201,7 +201,7 @@ impl<'a> OrderBuilder<'a> {
                 }),
             },
             SideStep::StopNode { .. } => Action::StopNode(StopNode {
-                reason: "the cluster is to stand still".into(),
+                reason: "the cluster is being stopped".into(),
             }),
             SideStep::StartNode { .. } => Action::StartNode(StartNode {}),
             SideStep::Measure { .. } => drill::measure(self.record, self.record.active.drill()?)?,

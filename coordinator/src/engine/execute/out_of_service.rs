@@ -5,7 +5,7 @@ use crate::engine::state::{COORDINATOR, ClusterRecord};
 use crate::store::Transaction;
 use quorate_planner::model::{NodeName, OutOfService};
 
-/// Written together with the order: whatever becomes of that, the taint is not forgotten on a node that comes back.
+/// Stored together with the taint order, so that the taint is removed when the node returns, whatever the order's result.
 pub fn take_out(view: &View, node: &NodeName) -> Transaction {
     let mut record = ClusterRecord::clone(&view.record);
     let lease = view.facts.node(node).life.lease.known().copied();
@@ -20,7 +20,7 @@ pub fn take_out(view: &View, node: &NodeName) -> Transaction {
     )
 }
 
-/// The taint is off.
+/// Records that the taint was removed.
 pub fn put_back(record: &mut ClusterRecord, node: &str, transaction: Transaction) -> Transaction {
     record.out_of_service.remove(node);
     let detail = format!("{}: {node} is back", record.name);

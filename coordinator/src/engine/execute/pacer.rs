@@ -19,26 +19,31 @@ pub struct Pacer {
 }
 
 impl Pacer {
-    /// Nodes that are of no cluster any more report as rarely as they did before.
-    pub fn release(&mut self, shared: &Shared, who: impl Fn(&String) -> bool) {
-        let gone: Vec<String> = self.paced.keys().filter(|it| who(it)).cloned().collect();
+    /// Resets the selected nodes to the idle report interval, if they no longer belong to a cluster.
+    pub fn release(&mut self, shared: &Shared, selected: impl Fn(&String) -> bool) {
+        let gone: Vec<String> = self
+            .paced
+            .keys()
+            .filter(|it| selected(it))
+            .cloned()
+            .collect();
         for name in gone {
             self.paced.remove(&name);
-            // Another cluster that has it by now says by itself how often.
+            // If the node has joined another cluster, that cluster sets its interval.
             if shared.cluster_of(&name).is_none() {
                 shared.pace(&name, crate::sessions::at_rest());
             }
         }
     }
 
-    /// What they have reported is out of date, and the next step waits for them. An agent that is told its pace reports at once.
+    /// Makes the members report now, because the next step waits for fresh reports. An agent reports whenever it is sent its pace.
     pub fn request_member_reports(&mut self, view: &StoredView) {
         for member in view.intent.members() {
             self.paced.remove(&member.name.0);
         }
     }
 
-    /// Said once a session and pace.
+    /// Sends each agent its pace, once for each session and for each change.
     pub fn set_pace(&mut self, shared: &Shared, view: &View) {
         let at_work = view.at_work();
         let pace = watched_ms(&view.intent, at_work);
@@ -68,7 +73,7 @@ impl Pacer {
             suspects: suspects.into_iter().map(|node| node.0).collect(),
             ..balancers.clone()
         };
-        // Who is away comes back with a session that was told nothing.
+        // A disconnected agent returns with a new session, which needs the pace again.
         let stays = |name: &String| view.agents.contains_key(name);
         self.release(shared, |name| !stays(name));
         self.paced

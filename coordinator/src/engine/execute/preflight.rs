@@ -8,27 +8,27 @@ use quorate_proto::v1::{Finding, HostFacts, Order, Problem, Severity};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 
-/// What a machine has before its first boot has given it an identity.
+/// The values of /etc/machine-id before the first boot has set it.
 const NO_MACHINE_ID: [&str; 2] = ["", "uninitialized"];
 
-/// Those that are about this newcomer, as its own. Agents call them `Reach-NODE-PORT`.
+/// Converts a member's findings about `node`, named `Reach-NODE-PORT`, into findings of `node`.
 pub fn findings_from(member: &str, node: &str, findings: &[Finding]) -> Vec<Finding> {
     let own = |finding: &Finding| {
         let about = finding.name.strip_prefix("Reach-")?.rsplit_once('-');
         let (_, port) = about.filter(|(of, _)| *of == node)?;
         let mut problem = finding.problem.clone().unwrap_or_default();
         problem.what = format!("from {member}, {}", problem.what);
-        problem.next = format!("let {member} in on TCP port {port} of this node");
+        problem.next = format!("allow connections from {member} to TCP port {port} of this node");
         Some(fatal(&format!("ReachedFrom-{member}-{port}"), problem))
     };
     findings.iter().filter_map(own).collect()
 }
 
-/// Finds machines of the file that have another one's identity.
+/// Finds machines in the cluster file that share an identity.
 pub struct DuplicateMachines<'a> {
     agents: &'a BTreeMap<String, AgentState>,
-    /// Who has each. Made when first asked for: most rounds examine nobody.
-    bearers: OnceLock<HashMap<Identity<'a>, Vec<&'a str>>>,
+    /// The nodes that have each identity. Built on first use, because most rounds run no preflight check.
+    owners: OnceLock<HashMap<Identity<'a>, Vec<&'a str>>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -43,11 +43,11 @@ impl<'a> DuplicateMachines<'a> {
     pub fn among(agents: &'a BTreeMap<String, AgentState>) -> Self {
         DuplicateMachines {
             agents,
-            bearers: OnceLock::new(),
+            owners: OnceLock::new(),
         }
     }
 
-    /// Puts into an order what the node that it examines cannot see.
+    /// Adds the findings that `node` cannot make itself to its preflight order.
     pub fn add_findings(&self, order: &mut Order, node: &NodeName, seen: Vec<Finding>) {
         if let Some(Action::Preflight(preflight)) = &mut order.action {
             preflight.told = self.of(&node.0);
@@ -56,19 +56,19 @@ impl<'a> DuplicateMachines<'a> {
     }
 
     fn of(&self, node: &str) -> Vec<Finding> {
-        let bearers = self.bearers.get_or_init(|| {
-            let mut bearers: HashMap<_, Vec<&str>> = HashMap::new();
+        let owners = self.owners.get_or_init(|| {
+            let mut owners: HashMap<_, Vec<&str>> = HashMap::new();
             for (name, agent) in self.agents {
                 for identity in Identity::all(agent) {
-                    bearers.entry(identity).or_default().push(name);
+                    owners.entry(identity).or_default().push(name);
                 }
             }
-            bearers
+            owners
         });
         let own = self.agents.get(node).into_iter().flat_map(Identity::all);
         let shared = own.filter_map(|identity| {
-            let other = bearers.get(&identity)?.iter().find(|it| **it != node)?;
-            Some(identity.twice(node, other))
+            let other = owners.get(&identity)?.iter().find(|it| **it != node)?;
+            Some(identity.duplicate_finding(node, other))
         });
         shared.collect()
     }
@@ -93,21 +93,21 @@ impl<'a> Identity<'a> {
         .chain(macs.map(|it| Self::Mac(it)))
     }
 
-    fn twice(&self, node: &str, other: &str) -> Finding {
+    fn duplicate_finding(&self, node: &str, other: &str) -> Finding {
         match self {
             Identity::MachineId(id) => {
                 let what = format!("{node} and {other} have the same machine id, {id}");
                 let problem = Problem::new("machine-id-twice", what)
                     .at("/etc/machine-id")
-                    .because("they were copied from one disk; DHCP may give both the same address, and pod networks take them for one")
+                    .because("they were copied from one disk; DHCP may give both the same address, and pod networks treat them as one machine")
                     .next(format!("on {node}: rm /etc/machine-id; systemd-machine-id-setup; reboot"));
                 fatal("UniqueMachineId", problem)
             }
             Identity::Hostname(name) => {
-                let what = format!("{node} and {other} both call themselves {name}");
+                let what = format!("{node} and {other} have the same hostname, {name}");
                 let problem = Problem::new("hostname-twice", what)
                     .at("/etc/hostname")
-                    .because("they were copied from one disk; Kubernetes wants a name of its own for each machine")
+                    .because("they were copied from one disk; Kubernetes requires a unique hostname for each machine")
                     .next(format!("on {node}: hostnamectl hostname {node}"));
                 fatal("UniqueHostname", problem)
             }
@@ -116,9 +116,9 @@ impl<'a> Identity<'a> {
                 let problem = Problem::new("product-uuid-twice", what)
                     .at("/sys/class/dmi/id/product_uuid")
                     .because(
-                        "they were cloned; storage drivers and some pod networks take them for one",
+                        "they were cloned; storage drivers and some pod networks treat them as one machine",
                     )
-                    .next(format!("give {node} a UUID of its own in the hypervisor"));
+                    .next(format!("give {node} a unique UUID in the hypervisor"));
                 warning("UniqueProductUuid", problem)
             }
             Identity::Mac(mac) => {
@@ -127,7 +127,7 @@ impl<'a> Identity<'a> {
                     .at("/sys/class/net")
                     .because("they were cloned; on one network they get each other's packets")
                     .next(format!(
-                        "give {node} one of its own, unless each card has a network to itself"
+                        "give {node} a unique MAC address, unless the interfaces are on separate networks"
                     ));
                 warning("UniqueMac", problem)
             }
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_of_a_machine_are_told_apart() {
+    fn duplicate_machine_ids_and_hostnames_are_found() {
         for (own, other, expected) in [
             (("1", "n1"), ("2", "n2"), &[][..]),
             (("1", "n1"), ("1", "n2"), &["UniqueMachineId"]),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn cloned_hardware_is_warned_of() {
+    fn cloned_hardware_causes_warnings() {
         let clone = |name: &str| {
             let host = HostFacts {
                 product_uuid: "u".into(),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_finds_is_told_as_the_newcomers() {
+    fn a_members_findings_are_attributed_to_the_new_node() {
         let finding = |node: &str| Finding {
             name: format!("Reach-{node}-2380"),
             severity: Severity::Fatal as i32,
@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(seen.len(), 1);
         assert_eq!(seen[0].name, "ReachedFrom-n1-2380");
         let problem = seen[0].problem.clone().unwrap_or_default();
-        assert_eq!(problem.code, "peer-unreachable", "it may pass");
+        assert_eq!(problem.code, "peer-unreachable", "the code stays retryable");
         assert_eq!(problem.what, "from n1, 10.0.0.4:2380 is not reachable");
     }
 }

@@ -7,30 +7,30 @@ use quorate_proto::v1::{Finding, Severity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Machines that boot, services that start again, cables that come back; registries, and what finds them.
-const PASSING: [&str; 3] = ["peer-unreachable", "peer-refused", "images-missing"];
+/// The codes of problems that can clear by themselves, for example when a machine boots or a network or registry recovers.
+const TRANSIENT: [&str; 3] = ["peer-unreachable", "peer-refused", "images-missing"];
 
-/// What is fatal and may pass, if nothing else is fatal and this was not the last try.
+/// Describes the fatal findings if all of them are transient and this was not the last attempt.
 pub fn may_pass(findings: &[Finding], subject: &str, troubles: &[Trouble]) -> Option<String> {
     let fatal = findings
         .iter()
         .filter(|finding| finding.severity() == Severity::Fatal)
         .map(|finding| finding.problem.clone().unwrap_or_default());
     let fatal: Vec<_> = fatal.collect();
-    let passing = fatal.iter().all(|it| PASSING.contains(&it.code.as_str()));
+    let transient = fatal.iter().all(|it| TRANSIENT.contains(&it.code.as_str()));
     let tried = troubles
         .iter()
         .find(|it| it.kind == StepKind::Preflight && it.subject.0 == subject)
         .map_or(0, |it| it.attempts);
-    if fatal.is_empty() || !passing || tried + 1 >= MAX_ATTEMPTS {
+    if fatal.is_empty() || !transient || tried + 1 >= MAX_ATTEMPTS {
         return None;
     }
-    let whats: Vec<_> = fatal.into_iter().map(|it| it.what).collect();
-    Some(whats.join("; "))
+    let messages: Vec<_> = fatal.into_iter().map(|it| it.what).collect();
+    Some(messages.join("; "))
 }
 
-/// Whether a node that is to stay was found unfit for good: then a person has to do something, and is not kept waiting for what may pass
-/// elsewhere.
+/// Whether a node that stays in the cluster has failed its preflight checks permanently. The operator must then act anyway, so transient
+/// failures on other nodes are not retried.
 pub fn is_refused(intent: &Intent, findings: &BTreeMap<String, Arc<FindingsRecord>>) -> bool {
     let unfit = |node: &NodeIntent| {
         let record = findings.get(&node.name.0);
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_pass() {
+    fn only_transient_failures_are_retried() {
         let (away, wrong) = (fatal("peer-unreachable"), fatal("port-in-use"));
         let refused = fatal("peer-refused");
         let before = |n| vec![tried(StepKind::Preflight, "n1", n)];

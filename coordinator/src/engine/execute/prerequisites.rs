@@ -25,15 +25,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Newcomers whose ports one order tries: workers have one each, and members, which are few, four.
-const TRIED_TOGETHER: usize = 128;
-/// An agent tries 32 ports at a time, and waits three seconds for one that does not answer.
-const TRY_SECONDS: u32 = 20;
-/// Two such orders at a time: an agent runs four short ones, and membership changes are among them.
-const TRY_TURNS: u32 = ASKED_AT_ONCE / 2;
-/// After that the member that was chosen may be the reason for the wait.
-const TURN_WITHIN: Duration = Duration::from_secs(30);
-/// Minting join material is a file read, or one API call.
+/// How many new nodes one order checks. A worker has one port, and a control plane, of which there are few, has four.
+const PORT_CHECK_BATCH: usize = 128;
+/// An agent checks 32 ports at a time, with a timeout of three seconds each.
+const PORT_CHECK_SECONDS: u32 = 20;
+/// Allows two port checks at a time. An agent runs four short orders at once, and membership changes need some of them.
+const PORT_CHECK_PERMITS: u32 = ASKED_AT_ONCE / 2;
+/// A fetch that waits longer for its permits is dropped, because the chosen member may be the cause.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Creating join material takes a file read or one API call.
 const EXPORT_SECONDS: u32 = 30;
 
 /// Asks the member `from` for the material with which the step's node joins.
@@ -64,20 +64,25 @@ pub fn start_preflights(
     cx: &mut Context,
     view: &View,
     nodes: &[NodeName],
-    twins: &DuplicateMachines<'_>,
+    duplicates: &DuplicateMachines<'_>,
 ) -> Vec<Arc<OrderRecord>> {
     let step = |node: &NodeName| SideStep::Preflight { node: node.clone() };
     let mut orders = Vec::new();
-    for nodes in nodes.chunks(TRIED_TOGETHER) {
+    for nodes in nodes.chunks(PORT_CHECK_BATCH) {
         let checks = port_checks(&cx.shared, view, nodes);
         if !checks.is_empty() {
             let tried = check_ports(Arc::clone(&cx.shared), checks, nodes.to_vec());
-            fetch(cx, nodes.iter().map(step).collect(), TRY_TURNS, tried);
+            fetch(
+                cx,
+                nodes.iter().map(step).collect(),
+                PORT_CHECK_PERMITS,
+                tried,
+            );
             continue;
         }
         for node in nodes {
             if let Some(mut record) = OrderBuilder::new(&cx.shared, view).side(&step(node)) {
-                twins.add_findings(&mut record.order, node, Vec::new());
+                duplicates.add_findings(&mut record.order, node, Vec::new());
                 orders.push(Arc::new(record));
             }
         }
@@ -104,13 +109,13 @@ fn port_checks(shared: &Shared, view: &View, nodes: &[NodeName]) -> Vec<(String,
             return None;
         }
         let action = Action::TryPorts(TryPorts { ports });
-        let order = OrderBuilder::new(shared, view).order(&caller.name, TRY_SECONDS, action);
+        let order = OrderBuilder::new(shared, view).order(&caller.name, PORT_CHECK_SECONDS, action);
         Some((caller.name.clone(), order))
     });
     checks.collect()
 }
 
-/// For each of the nodes. An agent that does not answer, or is too old to know the order, has nothing to say of them.
+/// Returns one result for each node. An agent that does not answer, or is too old for this order, contributes no findings.
 async fn check_ports(
     shared: Arc<Shared>,
     asks: Vec<(String, Order)>,
@@ -127,9 +132,9 @@ async fn check_ports(
             (member, findings)
         });
     }
-    let wrong: BTreeMap<String, Vec<Finding>> = tries.join_all().await.into_iter().collect();
+    let failed: BTreeMap<String, Vec<Finding>> = tries.join_all().await.into_iter().collect();
     let given = |node: &NodeName| {
-        let seen = wrong
+        let seen = failed
             .iter()
             .flat_map(|(member, findings)| findings_from(member, &node.0, findings));
         Ok(Prerequisites {
@@ -140,11 +145,11 @@ async fn check_ports(
     nodes.iter().map(given).collect()
 }
 
-/// `ask` runs once so many of the [`ASKED_AT_ONCE`] turns are free, and has one answer for each step.
+/// Runs `ask` once `permits` of the [`ASKED_AT_ONCE`] permits are free. It returns one answer for each step.
 fn fetch(
     cx: &mut Context,
     steps: Vec<SideStep>,
-    turns: u32,
+    permits: u32,
     ask: impl Future<Output = Vec<Result<Prerequisites, Problem>>> + Send + 'static,
 ) {
     cx.fetching.extend(steps.iter().map(|step| {
@@ -155,37 +160,37 @@ fn fetch(
             subject: node.clone(),
         }
     }));
-    let (asking, inbox) = (Arc::clone(&cx.fetch_permits), cx.inbox.clone());
+    let (semaphore, inbox) = (Arc::clone(&cx.fetch_permits), cx.inbox.clone());
     let shared = Arc::clone(&cx.shared);
     let (cluster, operation) = (cx.cluster.clone(), cx.operation.clone());
     cx.shared.spawn(async move {
-        let turn = tokio::time::timeout(TURN_WITHIN, asking.acquire_many(turns)).await;
-        let answers = match turn.is_ok() && running_operation(&shared, &cluster) == Some(operation)
-        {
-            true => ask.await,
-            false => Vec::new(),
-        };
+        let acquired = tokio::time::timeout(PERMIT_TIMEOUT, semaphore.acquire_many(permits)).await;
+        let answers =
+            match acquired.is_ok() && running_operation(&shared, &cluster) == Some(operation) {
+                true => ask.await,
+                false => Vec::new(),
+            };
         let mut answers = answers.into_iter();
-        let set_up = steps.into_iter().map(|it| (it, answers.next())).collect();
-        let _ = inbox.send(LoopEvent::Fetched(set_up)).await;
+        let fetched = steps.into_iter().map(|it| (it, answers.next())).collect();
+        let _ = inbox.send(LoopEvent::Fetched(fetched)).await;
     });
 }
 
-/// The orders whose answers have come: a look is as long as the cluster is large, so they begin together.
-pub async fn send_orders(cx: &mut Context, mut came: Vec<Fetched>) -> Result<(), Problem> {
-    if came.is_empty() {
+/// Sends the orders whose prerequisites have arrived. They are sent together, because observing a large cluster is expensive.
+pub async fn send_orders(cx: &mut Context, mut fetched: Vec<Fetched>) -> Result<(), Problem> {
+    if fetched.is_empty() {
         return Ok(());
     }
-    // A node that is being set up is busy, and so has one such step.
-    let nodes: BTreeSet<&NodeName> = came.iter().map(|(step, _)| step.nodes().1).collect();
+    // A node is busy while its prerequisites are fetched, so it has only one such step.
+    let nodes: BTreeSet<&NodeName> = fetched.iter().map(|(step, _)| step.nodes().1).collect();
     cx.fetching.retain(|run| !nodes.contains(&run.subject));
-    // Of an operation that was cancelled meanwhile nothing begins.
+    // Start nothing if the operation was cancelled meanwhile.
     let Some(view) = cx.observe()?.filter(|view| view.may_start_steps()) else {
         return Ok(());
     };
-    let twins = DuplicateMachines::among(&view.agents);
-    for some in came.chunks_mut(ORDERS_TOGETHER) {
-        send_batch(cx, &view, &twins, some).await?;
+    let duplicates = DuplicateMachines::among(&view.agents);
+    for batch in fetched.chunks_mut(ORDERS_TOGETHER) {
+        send_batch(cx, &view, &duplicates, batch).await?;
     }
     Ok(())
 }
@@ -193,19 +198,23 @@ pub async fn send_orders(cx: &mut Context, mut came: Vec<Fetched>) -> Result<(),
 async fn send_batch(
     cx: &mut Context,
     view: &View,
-    twins: &DuplicateMachines<'_>,
-    came: &mut [Fetched],
+    duplicates: &DuplicateMachines<'_>,
+    fetched: &mut [Fetched],
 ) -> Result<(), Problem> {
     let mut orders = Vec::new();
     let mut sealed = Vec::new();
     let mut failed = Vec::new();
-    for (step, given) in came {
+    for (step, given) in fetched {
         let (_, subject) = step.nodes();
         let given = match given {
             None => continue,
             Some(Ok(given)) => std::mem::take(given),
             Some(Err(problem)) => {
-                cx.log(view, &subject.0, &format!("no join material: {problem}"));
+                cx.log(
+                    view,
+                    &subject.0,
+                    &format!("cannot fetch the join material: {problem}"),
+                );
                 cx.record_failure(step.kind(), subject, problem.to_string(), view.now);
                 let (operation, problem) = (view.operation.as_ref(), problem.clone());
                 failed.push(Step::failed(
@@ -221,7 +230,7 @@ async fn send_batch(
         let Some(mut record) = OrderBuilder::new(&cx.shared, view).side(step) else {
             continue;
         };
-        twins.add_findings(&mut record.order, subject, given.findings);
+        duplicates.add_findings(&mut record.order, subject, given.findings);
         orders.push(Arc::new(record));
         sealed.push(given.sealed);
     }
@@ -233,7 +242,7 @@ async fn send_batch(
     Ok(())
 }
 
-/// The operation under way, unless it was cancelled.
+/// The running operation, unless it was cancelled.
 fn running_operation(shared: &Shared, cluster: &str) -> Option<String> {
     let cached = shared.cached_cluster(cluster).ok()??;
     shared.running_operation(&cached.record).ok()?

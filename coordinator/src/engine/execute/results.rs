@@ -15,17 +15,17 @@ use quorate_proto::v1::{Measured, OrderDone, OrderResult, OrderStatus, Problem};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Results of one transaction: it stays small, and agents do not wait long for their acknowledgements.
+/// The limit on results in one transaction, so that it stays small and agents get their acknowledgements soon.
 pub const RESULTS_TOGETHER: usize = 1_024;
-/// An operator's write in between is rare, and the next look sees it.
-const SETTLE_TRIES: u32 = 5;
+/// Attempts after a write conflict. Conflicts with an operator's request are rare, and the next read sees that write.
+const COMMIT_ATTEMPTS: u32 = 5;
 
-/// A result as it came.
+/// A result as it was received.
 #[derive(Debug)]
 pub struct ReceivedResult {
     pub node: String,
     pub done: OrderDone,
-    /// Which may have waited here since.
+    /// When it arrived. It may have been queued since.
     pub at_ms: u64,
     pub _share: Share,
 }
@@ -33,13 +33,13 @@ pub struct ReceivedResult {
 /// Returns the new state of an operation after one of its orders has succeeded, if the operation keeps track of that step.
 pub type AfterStep = fn(&ActiveOperation, &OrderRecord) -> Option<ActiveOperation>;
 
-/// An order that is on record, and its result.
-type Settled<'a> = (Arc<OrderRecord>, &'a OrderResult);
+/// A stored order and its result.
+type Matched<'a> = (Arc<OrderRecord>, &'a OrderResult);
 
-/// What results change, to be written at once.
+/// The changes from a batch of results, which are written together.
 struct Changes {
     transaction: Transaction,
-    /// The cluster's, if any of them changed it.
+    /// The cluster's record, if a result changed it.
     record: Option<ClusterRecord>,
     rejected_calls: u32,
     measured: Option<Measured>,
@@ -59,10 +59,10 @@ impl Changes {
 /// Records the results in the order in which they arrived, and acknowledges them.
 pub async fn record_all(
     cx: &mut Context,
-    came: Vec<ReceivedResult>,
+    received: Vec<ReceivedResult>,
     after_step: AfterStep,
 ) -> Result<(), Problem> {
-    for batch in came.chunks(RESULTS_TOGETHER) {
+    for batch in received.chunks(RESULTS_TOGETHER) {
         record_batch(cx, batch, after_step).await?;
     }
     Ok(())
@@ -70,7 +70,7 @@ pub async fn record_all(
 
 async fn record_batch(
     cx: &mut Context,
-    came: &[ReceivedResult],
+    received: &[ReceivedResult],
     after_step: AfterStep,
 ) -> Result<(), Problem> {
     let mut tries = 0;
@@ -78,23 +78,23 @@ async fn record_batch(
         let Some(view) = cx.read_records()? else {
             return Ok(());
         };
-        let settled = match_orders(cx, &view, came);
-        if settled.is_empty() {
+        let matched = match_orders(cx, &view, received);
+        if matched.is_empty() {
             break;
         }
         tries += 1;
         let before = cx.troubles.clone();
-        match commit_batch(cx, &view, &settled, after_step).await {
+        match commit_batch(cx, &view, &matched, after_step).await {
             Ok(()) => break,
             // An operator wrote the cluster's record in the same moment.
-            Err(problem) if problem.code == "refused-conflict" && tries < SETTLE_TRIES => {
+            Err(problem) if problem.code == "refused-conflict" && tries < COMMIT_ATTEMPTS => {
                 cx.troubles = before;
             }
             Err(problem) => return Err(problem),
         }
     }
-    // Also for an order that was given up meanwhile: the agent need not keep its result.
-    for it in came {
+    // Acknowledge the results of abandoned orders too, so that the agent can discard them.
+    for it in received {
         if let Some(result) = &it.done.result {
             cx.shared.acknowledge(&it.node, &result.id);
         }
@@ -102,15 +102,15 @@ async fn record_batch(
     Ok(())
 }
 
-/// Those that somebody waits for, each once: an agent tells a result again that was not acknowledged in time.
+/// Matches results to stored orders, each only once, because an agent resends a result that was not acknowledged in time.
 fn match_orders<'a>(
     cx: &mut Context,
     view: &StoredView,
-    came: &'a [ReceivedResult],
-) -> Vec<Settled<'a>> {
+    received: &'a [ReceivedResult],
+) -> Vec<Matched<'a>> {
     let mut seen = BTreeSet::new();
-    let mut settled = Vec::new();
-    for it in came {
+    let mut matched = Vec::new();
+    for it in received {
         let Some(result) = &it.done.result else {
             continue;
         };
@@ -126,27 +126,27 @@ fn match_orders<'a>(
         if pending.step.properties().changes_membership {
             cx.pacer.request_member_reports(view);
         }
-        settled.push((Arc::clone(pending), result));
+        matched.push((Arc::clone(pending), result));
     }
-    settled
+    matched
 }
 
 async fn commit_batch(
     cx: &mut Context,
     view: &StoredView,
-    settled: &[Settled<'_>],
+    matched: &[Matched<'_>],
     after_step: AfterStep,
 ) -> Result<(), Problem> {
     let cluster = Key::cluster(&cx.cluster);
     let mut changes = Changes {
-        // An operator may begin another operation in the same moment, which ends this one.
+        // An operator may concurrently start another operation, which supersedes this one.
         transaction: view.if_unchanged(),
         record: None,
         rejected_calls: 0,
         measured: None,
     };
-    let refused = is_refused(cx, view, settled)?;
-    for (pending, result) in settled {
+    let refused = is_refused(cx, view, matched)?;
+    for (pending, result) in matched {
         let key = Key::order(&cx.cluster, &result.id);
         changes.transaction = changes.transaction.delete(key);
         changes.rejected_calls += result.rejected_calls;
@@ -178,7 +178,7 @@ async fn commit_batch(
             failures::failed(cx, view, pending, result);
         }
     }
-    let steps = settled
+    let steps = matched
         .iter()
         .map(|(pending, result)| Step::finished(pending, result, view.now));
     let mut transaction = history::record(&cx.shared.store, changes.transaction, steps);
@@ -199,13 +199,13 @@ async fn commit_batch(
     cx.commit(transaction).await
 }
 
-/// Asked once for all that came together: thousands of machines may lack the same image.
+/// Whether a preflight check has failed permanently. Evaluated once for each batch, because thousands of nodes may lack the same image.
 pub fn is_refused(
     cx: &mut Context,
     view: &StoredView,
-    settled: &[Settled<'_>],
+    matched: &[Matched<'_>],
 ) -> Result<bool, Problem> {
-    if !settled.iter().any(|it| it.0.step == StepKind::Preflight) {
+    if !matched.iter().any(|it| it.0.step == StepKind::Preflight) {
         return Ok(false);
     }
     let findings = cx.observer.findings(&cx.shared)?;

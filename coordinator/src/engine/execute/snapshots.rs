@@ -13,24 +13,24 @@ use quorate_proto::v1::*;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// Members that hold a snapshot of each time: one may be lost with its machine.
+/// How many members keep each snapshot, because one copy may be lost with its machine.
 const COPIES: usize = 2;
-/// The largest database, 8 GiB, at 20 MiB/s.
+/// Enough for the largest database, 8 GiB, at 20 MiB/s.
 const TAKE_SECONDS: u32 = 420;
-/// The same over 20 Mbit/s.
+/// Enough to send that database at 20 Mbit/s.
 const SEND_SECONDS: u32 = 3_600;
 
 /// One member, as its last report shows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberView {
     pub node: String,
-    /// A voter that answers now, with a quorum behind it.
+    /// It is a connected voter that has quorum.
     pub able: bool,
     pub leader: bool,
     pub newest_ms: Option<u64>,
 }
 
-/// Members change meanwhile, and their machines have other work.
+/// Whether an operation, a membership change or a shutdown is in progress. The members may then change, and their machines are busy.
 pub fn at_work(shared: &Shared, record: &ClusterRecord) -> bool {
     let slot = shared.slot(&record.name).ok().flatten();
     record.operation.is_some() || slot.is_some() || record.active.shutdown().is_some()
@@ -60,10 +60,10 @@ pub fn members(shared: &Shared, record: &ClusterRecord) -> Vec<MemberView> {
         .collect()
 }
 
-/// Who is to take one now, so that enough members hold one that is not too old.
+/// The members that should take a snapshot now, so that enough of them hold a recent one.
 pub fn due(members: &[MemberView], every_ms: u64, now_ms: u64) -> Vec<String> {
     let recent = |member: &MemberView| {
-        // A clock that was set back does not make a snapshot last for ever.
+        // A snapshot from the future must not count as recent for ever after the clock is set back.
         member
             .newest_ms
             .is_some_and(|at| now_ms.abs_diff(at) < every_ms)
@@ -73,7 +73,7 @@ pub fn due(members: &[MemberView], every_ms: u64, now_ms: u64) -> Vec<String> {
     choose(free.collect(), COPIES.saturating_sub(held))
 }
 
-/// Followers before the leader, and who has waited longest first.
+/// Prefers followers to the leader, then the members with the oldest snapshots.
 fn choose(mut members: Vec<&MemberView>, count: usize) -> Vec<String> {
     members.sort_by_key(|member| (member.leader, member.newest_ms, member.node.clone()));
     let chosen = members.into_iter().take(count);
@@ -86,7 +86,7 @@ pub async fn take(
     snapshot: &str,
     nodes: Vec<String>,
 ) -> Vec<(String, Result<SnapshotInfo, Problem>)> {
-    let mut asking = JoinSet::new();
+    let mut tasks = JoinSet::new();
 
     for node in nodes {
         let action = Action::TakeSnapshot(TakeSnapshot {
@@ -95,12 +95,12 @@ pub async fn take(
         });
         let order = orders::standalone(shared, record, &node, TAKE_SECONDS, action);
         let shared = Arc::clone(shared);
-        asking.spawn(async move {
+        tasks.spawn(async move {
             let answer = shared.ask(&node, order).await;
             (node, answer.and_then(taken))
         });
     }
-    let results = asking.join_all().await;
+    let results = tasks.join_all().await;
     shared.snapshot_failures.update(&record.name, |failures| {
         for (node, result) in &results {
             match result {
@@ -119,9 +119,9 @@ fn taken(done: OrderDone) -> Result<SnapshotInfo, Problem> {
         .ok_or_else(|| result.problem.unwrap_or_default())
 }
 
-// ---- what operators ask
+// ---- operators' requests
 
-/// Whether anybody could save something now.
+/// Whether any member can take a snapshot now.
 pub fn possible(shared: &Shared, record: &ClusterRecord) -> bool {
     members(shared, record).iter().any(|it| it.able)
 }
@@ -138,17 +138,17 @@ pub async fn create(
     if left.is_empty() {
         return Err(Problem::new(
             "refused-no-quorum",
-            "no member answers with a quorum behind it, so that nothing can be saved",
+            "cannot take a snapshot: no connected etcd member has quorum",
         )
         .at(name)
         .next(format!(
-            "quorate status {name}; quorate snapshot list --cluster {name} shows what there is"
+            "quorate status {name}; quorate snapshot list --cluster {name} lists the existing snapshots"
         )));
     }
     let audit = Transaction::new().audit(caller, "create-snapshot", name);
     shared.commit(audit).await?;
     let mut answer = CreateSnapshotResponse::default();
-    // All under one id.
+    // All copies share one ID.
     let snapshot = shared.new_id().to_string();
     while answer.snapshots.len() < COPIES && !left.is_empty() {
         let nodes = choose(left.iter().collect(), COPIES - answer.snapshots.len());
@@ -194,7 +194,7 @@ pub async fn send(
     Ok(())
 }
 
-/// Also of members that are away: as they reported last since this coordinator started.
+/// Lists snapshots, including those that disconnected members have reported since this coordinator started.
 pub fn list(shared: &Shared, name: &str) -> Result<ListSnapshotsResponse, Problem> {
     let records = shared.clusters_named(name)?;
     let mut snapshots = Vec::new();
@@ -204,7 +204,7 @@ pub fn list(shared: &Shared, name: &str) -> Result<ListSnapshotsResponse, Proble
             snapshots.extend(held.map(|info| line(record, &node, info.clone(), agent.connected)));
         }
     }
-    // Newest first, and those of one time together.
+    // Newest first, with the copies of a snapshot together.
     let id = |line: &SnapshotLine| line.snapshot.as_ref().map(|it| it.id.clone());
     snapshots.sort_by(|a, b| (&a.cluster, id(b), &a.node).cmp(&(&b.cluster, id(a), &b.node)));
     Ok(ListSnapshotsResponse { snapshots })
@@ -219,12 +219,12 @@ fn line(record: &ClusterRecord, node: &str, info: SnapshotInfo, connected: bool)
     }
 }
 
-/// For `quorate check`: whether the schedule keeps up, and how bad it is if not.
+/// For `quorate check`: the problem and its severity if scheduled snapshots are overdue or have only one copy.
 pub fn overdue(shared: &Shared, record: &ClusterRecord) -> Option<(Severity, Problem)> {
     let every_ms = u64::from(record.spec.snapshots.every_seconds?) * 1_000;
     let members = members(shared, record);
     let newest = members.iter().filter_map(|member| member.newest_ms).max();
-    // A cluster's id says when it was made.
+    // A cluster's ID contains its creation time.
     let made = ulid::Ulid::from_string(&record.id.to_ascii_uppercase()).map(|id| id.timestamp_ms());
     let since = newest.or(made.ok())?;
     let now = shared.now_ms();
@@ -242,11 +242,11 @@ pub fn overdue(shared: &Shared, record: &ClusterRecord) -> Option<(Severity, Pro
     };
     let problem = Problem::new("snapshot-overdue", what)
         .because(match failed.is_empty() {
-            true => "no voter answers, or its disk is full".to_owned(),
+            true => "no voter is reachable, or the voters' disks are full".to_owned(),
             false => failed.join("; "),
         })
         .next(format!(
-            "quorate snapshot create --cluster {} says why",
+            "quorate snapshot create --cluster {} shows the cause",
             record.name
         ));
     Some((Severity::Warning, problem))
@@ -259,8 +259,8 @@ fn failures(shared: &Shared, cluster: &str, members: &[MemberView]) -> Vec<Strin
     members.iter().filter_map(why).collect()
 }
 
-/// A copy that is the only one goes with its machine. That is so by itself where there is one member, which is as valid a file as any:
-/// it is said, and nothing has failed.
+/// Reports a snapshot with only one copy, which is lost with its machine. In a single-member cluster that is expected, so it is reported
+/// without a warning.
 fn single(
     members: &[MemberView],
     failed: &[String],
@@ -281,7 +281,7 @@ fn single(
     let problem = Problem::new("snapshot-single", what);
     if members.len() < COPIES {
         let problem = problem
-            .because("it is the only member, and lost together with its snapshots")
+            .because("it is the only member, so its snapshots are lost if its machine is")
             .next(
                 "keep copies on another machine: quorate snapshot export ID FILE; or add members",
             );
@@ -289,9 +289,11 @@ fn single(
     }
     let problem = problem
         .because(match failed.is_empty() {
-            true => "another member is about to save its own, or is away".to_owned(),
+            true => {
+                "the second member has not taken its snapshot yet, or is unreachable".to_owned()
+            }
             false => failed.join("; "),
         })
-        .next("quorate snapshot create saves on two members, or says why not");
+        .next("quorate snapshot create takes a snapshot on two members, or shows the cause");
     Some((Severity::Warning, problem))
 }

@@ -12,16 +12,16 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 
-/// The agent's code for a no.
-const NO: &str = "storage-unhealthy";
-/// Rook's toolbox is asked thrice.
-const QUESTIONS: u32 = 3;
+/// The agent's problem code for a refusal.
+const REFUSED: &str = "storage-unhealthy";
+/// The Rook check runs three commands in the toolbox.
+const MAX_COMMANDS: u32 = 3;
 
 fn verdict(result: &OrderResult) -> Verdict {
     let problem = result.problem.clone().unwrap_or_default();
     match result.status() {
         OrderStatus::Succeeded => Verdict::Yes,
-        OrderStatus::Failed if problem.code == NO => Verdict::No(problem.what),
+        OrderStatus::Failed if problem.code == REFUSED => Verdict::No(problem.what),
         OrderStatus::Failed
         | OrderStatus::Refused
         | OrderStatus::Interrupted
@@ -29,7 +29,7 @@ fn verdict(result: &OrderResult) -> Verdict {
     }
 }
 
-/// A no is no failure of the order: it is asked again for as long as the node is to go.
+/// A refusal is not a step failure. The check is repeated for as long as the node is to be taken down.
 pub fn record_answer(cx: &Context, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
     let answer = Answer {
         node: NodeName(pending.subject.clone()),
@@ -37,9 +37,9 @@ pub fn record_answer(cx: &Context, view: &StoredView, pending: &OrderRecord, res
         verdict: verdict(result),
     };
     let line = match &answer.verdict {
-        Verdict::Yes => "storage can do without it".to_owned(),
-        Verdict::No(why) => format!("storage cannot do without it: {why}"),
-        Verdict::Unanswered(why) => format!("storage does not answer: {why}"),
+        Verdict::Yes => "the storage check allows taking it down".to_owned(),
+        Verdict::No(why) => format!("the storage check refuses to take it down: {why}"),
+        Verdict::Unanswered(why) => format!("the storage check gave no answer: {why}"),
     };
     let before = cx.shared.storage.set(&cx.cluster, answer.clone());
     if before.map(|it| (it.node, it.verdict)) != Some((answer.node, answer.verdict)) {
@@ -47,7 +47,7 @@ pub fn record_answer(cx: &Context, view: &StoredView, pending: &OrderRecord, res
     }
 }
 
-/// Before all nodes stop: once, and waited for.
+/// Runs the storage check once, before a shutdown of the whole cluster.
 pub async fn check_before_stop(
     shared: &Arc<Shared>,
     record: &ClusterRecord,
@@ -58,22 +58,24 @@ pub async fn check_before_stop(
     let refused = |what: String| {
         Problem::new("refused-storage", what)
             .at(record.name.clone())
-            .because("the cluster file asks storage first (storage)")
-            .next("heal it, or apply the file without `storage`")
+            .because("the cluster file requires a storage check first (storage.check)")
+            .next("repair the storage system, or apply the cluster file without `storage`")
     };
     let Some(via) = health::api_member(facts, &intent) else {
-        let what = "nobody serves through whom storage could be asked";
+        let what = "no healthy control plane can run the storage check";
         return Some(refused(what.to_owned()));
     };
-    let seconds = storage.seconds * QUESTIONS;
+    let seconds = storage.seconds * MAX_COMMANDS;
     let check = Action::CheckStorage(action(storage, ""));
-    let said = match query::run(shared, record, &via.0, seconds, check).await {
+    let answer = match query::run(shared, record, &via.0, seconds, check).await {
         Ok(result) => verdict(&result),
         Err(problem) => Verdict::Unanswered(problem.what),
     };
-    match said {
+    match answer {
         Verdict::Yes => None,
-        Verdict::No(why) => Some(refused(format!("storage is not well: {why}"))),
-        Verdict::Unanswered(why) => Some(refused(format!("storage does not answer: {why}"))),
+        Verdict::No(why) => Some(refused(format!("the storage system is unhealthy: {why}"))),
+        Verdict::Unanswered(why) => {
+            Some(refused(format!("the storage check gave no answer: {why}")))
+        }
     }
 }

@@ -6,25 +6,25 @@ use quorate_planner::model::{NodeName, Renewal};
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The kind of an agent's own.
+/// The kind of an agent's own certificate.
 pub const AGENT: &str = "agent";
 const OK: &str = "ok";
 const UNREADABLE: &str = "unreadable";
 const DAY: i64 = 24 * 3600;
-/// Warned of this long ahead; what is renewed by itself is renewed before.
+/// How long before the expiry a warning is shown. Automatic renewal happens earlier.
 const SOON: i64 = 30 * DAY;
-/// Renewed by themselves once less than this part of the lifetime is left, a third as cert-manager and the kubelet do.
-const DUE_PART: i64 = 3;
-/// And up to this part of the lifetime earlier, by the cluster's name, so that many clusters of one day do not renew at one hour.
-const SPREAD_PART: i64 = 20;
-/// No warning before less than this part is left: agents renew their own at a random moment around the third.
-const LATE_PART: i64 = 4;
+/// Certificates are renewed automatically when less than a third of their lifetime is left, as in cert-manager and the kubelet.
+const DUE_DIVISOR: i64 = 3;
+/// Renewal is up to this fraction of the lifetime earlier, depending on the cluster's ID, so that clusters do not all renew at once.
+const SPREAD_DIVISOR: i64 = 20;
+/// No warning is shown until less than this fraction is left, because agents renew at a random time around one third.
+const WARNING_DIVISOR: i64 = 4;
 
 pub fn judge(cluster: &str, node: &str, certificate: CertificateInfo, now: i64) -> NodeCertificate {
     let state = state(&certificate, now);
     let next = match state {
         OK => String::new(),
-        UNREADABLE => format!("on {node}: look at {}", certificate.place),
+        UNREADABLE => format!("on {node}: inspect {}", certificate.place),
         _ => next_step(cluster, node, &certificate),
     };
     NodeCertificate {
@@ -42,14 +42,14 @@ fn state(certificate: &CertificateInfo, now: i64) -> &'static str {
         UNREADABLE
     } else if left <= 0 {
         "ended"
-    } else if left < SOON && left < lifetime(certificate) / LATE_PART {
+    } else if left < SOON && left < lifetime(certificate) / WARNING_DIVISOR {
         "ends-soon"
     } else {
         OK
     }
 }
 
-/// Of a cluster itself, for who wants to know whether anything is to be done.
+/// Summarizes the cluster's certificates for the status, without the agents' own.
 pub fn summary(agents: &BTreeMap<String, AgentState>, now_ms: u64) -> CertificateSummary {
     let now = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
     let mut summary = CertificateSummary::default();
@@ -59,11 +59,11 @@ pub fn summary(agents: &BTreeMap<String, AgentState>, now_ms: u64) -> Certificat
         for one in reported.filter(|it| it.kind != AGENT) {
             summary.known += 1;
             summary.not_ok += u32::from(state(one, now) != OK);
-            let Some(part) = part(&one.kind).filter(|_| one.not_after_unix != 0) else {
+            let Some(component) = component(&one.kind).filter(|_| one.not_after_unix != 0) else {
                 continue;
             };
             let end = (one.not_after_unix, node);
-            let earliest = first.entry(part).or_insert(end);
+            let earliest = first.entry(component).or_insert(end);
             *earliest = end.min(*earliest);
         }
     }
@@ -76,8 +76,8 @@ pub fn summary(agents: &BTreeMap<String, AgentState>, now_ms: u64) -> Certificat
     summary
 }
 
-/// What the cluster stands still without.
-fn part(kind: &str) -> Option<&'static str> {
+/// The component for a kind of certificate, if the cluster cannot run without it.
+fn component(kind: &str) -> Option<&'static str> {
     match kind {
         "api-server" => Some("api-server"),
         "ca" => Some("ca"),
@@ -89,17 +89,18 @@ fn next_step(cluster: &str, node: &str, certificate: &CertificateInfo) -> String
     if certificate.renewable {
         format!("quorate certificates renew --cluster {cluster} --node {node}")
     } else if certificate.authority {
-        "an authority is not renewed by itself: plan its replacement".to_owned()
+        "a CA is not renewed automatically: plan its replacement".to_owned()
     } else if node == COORDINATOR {
-        "it renews itself: journalctl -u quorate-coordinator says why it did not".to_owned()
+        "it is renewed automatically; to see why that failed: journalctl -u quorate-coordinator"
+            .to_owned()
     } else {
         format!(
-            "it renews itself; if it does not: quorate logs {node} kubelet; quorate logs {node} agent"
+            "it is renewed automatically; if that fails: quorate logs {node} kubelet; quorate logs {node} agent"
         )
     }
 }
 
-/// When it was issued; whoever renews it counts the same way.
+/// When the certificate was issued. The agent that renews it calculates this in the same way.
 pub fn issued_unix(certificate: &CertificateInfo) -> i64 {
     match certificate.issued_unix {
         0 => certificate.not_before_unix + skew(),
@@ -111,7 +112,7 @@ fn skew() -> i64 {
     i64::try_from(quorate_pki::SKEW.as_secs()).unwrap_or_default()
 }
 
-/// Not from the begin of its validity, which may be that of its authority, years ago.
+/// Counts from the issue time, because the validity may start with that of the CA, years earlier.
 fn lifetime(certificate: &CertificateInfo) -> i64 {
     certificate.not_after_unix - issued_unix(certificate) + skew()
 }
@@ -125,10 +126,10 @@ pub fn due(
     let now = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
     let is_due = |certificate: &CertificateInfo| {
         let lifetime = lifetime(certificate);
-        let early = spread(&record.id) * (lifetime / SPREAD_PART) / 1_000;
+        let early = spread(&record.id) * (lifetime / SPREAD_DIVISOR) / 1_000;
         certificate.renewable
             && certificate.problem.is_none()
-            && certificate.not_after_unix - now < lifetime / DUE_PART + early
+            && certificate.not_after_unix - now < lifetime / DUE_DIVISOR + early
     };
     let nodes: BTreeSet<NodeName> = record
         .spec
@@ -146,7 +147,7 @@ pub fn due(
     })
 }
 
-/// 0 to 999, the same for the same cluster.
+/// A number from 0 to 999 that is stable for each cluster.
 fn spread(id: &str) -> i64 {
     let sum = id.bytes().fold(7_u64, |sum, byte| {
         sum.wrapping_mul(31).wrapping_add(byte.into())
@@ -169,12 +170,12 @@ mod tests {
     }
 
     #[test]
-    fn states_by_what_is_left() {
+    fn the_state_depends_on_the_remaining_lifetime() {
         for (from, to, at, state) in [
             (0, 365, 100, "ok"),
             (0, 365, 336, "ends-soon"),
             (0, 365, 365, "ended"),
-            // An agent's own, of a month, on the last day on which it may be renewed, and after it.
+            // An agent's 30-day certificate, on the last day of its renewal window and on the day after.
             (0, 30, 22, "ok"),
             (0, 30, 23, "ends-soon"),
         ] {
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_names_whose_ends_first() {
+    fn a_summary_names_the_certificates_that_expire_first() {
         let of = |kind: &str, to_day| CertificateInfo {
             kind: kind.to_owned(),
             ..certificate(0, to_day)
@@ -218,7 +219,7 @@ mod tests {
         assert_eq!(first, expected);
     }
 
-    /// By a cluster's authority that is ten years old.
+    /// The cluster's CA is ten years old.
     #[test]
     fn a_lifetime_begins_when_a_certificate_was_issued() {
         let renewed = CertificateInfo {

@@ -9,11 +9,11 @@ use quorate_planner::model::*;
 use quorate_proto::v1::{CarrierKind, ClusterObjects, Endpoint, NodeReport, ServingMember};
 use std::collections::BTreeSet;
 
-/// Requests that were not approved do not match their nodes; a kubelet makes a new one after about this long.
-const LOOK_AGAIN_MS: u64 = 60_000;
-/// Of a node that was worked on just now: its kubelet may have asked since, and until it is answered nobody reads its logs.
-const LOOK_SOON_MS: u64 = 3_000;
-/// As the kernel names its process.
+/// How often unapproved requests are reviewed. They do not match their nodes, and a kubelet makes a new one after about this long.
+const REVIEW_INTERVAL_MS: u64 = 60_000;
+/// The review interval for a node that just ran an order. Its kubelet may have made a request, and serves no logs until it is approved.
+const FAST_REVIEW_INTERVAL_MS: u64 = 3_000;
+/// The process name of kube-proxy.
 const KUBE_PROXY: &str = "kube-proxy";
 
 pub fn endpoint(report: &NodeReport) -> Observed<EndpointFacts> {
@@ -37,7 +37,7 @@ pub fn endpoint(report: &NodeReport) -> Observed<EndpointFacts> {
     })
 }
 
-/// As the wanted ones are written. People spell names in their own way, and agents take each spelling for the same name.
+/// Normalizes names to the spelling of the desired ones. Agents treat all spellings of a name as equal.
 fn canonical(names: &[String]) -> BTreeSet<String> {
     let one = |name: &String| parse_host(name).unwrap_or_else(|_| name.clone());
     names.iter().map(one).collect()
@@ -52,18 +52,18 @@ pub fn oldest_issue(report: &NodeReport) -> Observed<Option<i64>> {
     Observed::Known(renewable.map(issued_unix).min())
 }
 
-/// Whether one of those has ended.
+/// Whether a renewable certificate has expired.
 pub fn ended(report: &NodeReport, now: Time) -> Observed<bool> {
     if report.certificates.is_empty() {
         return Observed::Unknown;
     }
     let now = i64::try_from(now.0 / 1_000).unwrap_or(i64::MAX);
-    // Of one that cannot be read no end is known.
+    // An unreadable certificate has no known expiry.
     let mut renewable = report.certificates.iter().filter(|it| it.renewable);
     Observed::Known(renewable.any(|it| it.not_after_unix != 0 && it.not_after_unix <= now))
 }
 
-/// As they were read last by any member, unless that was before we wrote them.
+/// The API objects as a control plane last read them, unless that was before the last write.
 pub fn objects(sources: &Sources<'_>) -> Observed<ObjectFacts> {
     match newest_objects(sources) {
         None => Observed::Unknown,
@@ -81,7 +81,7 @@ pub fn objects(sources: &Sources<'_>) -> Observed<ObjectFacts> {
             serving_requests: (objects.serving_requests.iter())
                 .filter(|node| {
                     let ended = sources.ended.get(*node).map(|it| it.at_ms);
-                    // On the member that approves, that was the last look itself.
+                    // On the approving node, the last order was the review itself.
                     let ordered = ended.filter(|at| *at != sources.approved_ms).map(Time);
                     is_due(Time(sources.approved_ms), ordered, sources.now)
                 })
@@ -92,10 +92,15 @@ pub fn objects(sources: &Sources<'_>) -> Observed<ObjectFacts> {
     }
 }
 
-/// Whether to look at a node's request. `looked`: when all were last; `ordered`: when the node's last order ended.
-fn is_due(looked: Time, ordered: Option<Time>, now: Time) -> bool {
-    let new = ordered.is_some_and(|it| now.since(it) < LOOK_AGAIN_MS);
-    now.since(looked) >= if new { LOOK_SOON_MS } else { LOOK_AGAIN_MS }
+/// Whether to review a node's request. `reviewed` is the time of the last review, and `ordered` is when the node's last order ended.
+fn is_due(reviewed: Time, ordered: Option<Time>, now: Time) -> bool {
+    let new = ordered.is_some_and(|it| now.since(it) < REVIEW_INTERVAL_MS);
+    now.since(reviewed)
+        >= if new {
+            FAST_REVIEW_INTERVAL_MS
+        } else {
+            REVIEW_INTERVAL_MS
+        }
 }
 
 fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
@@ -114,7 +119,7 @@ fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
         .map(|(_, objects)| objects)
 }
 
-/// Members that answer now, with what they present.
+/// The connected control planes, with the fingerprints of their serving certificates.
 pub fn servers(facts: &Facts) -> Vec<ServingMember> {
     let answering = facts.nodes.iter().filter_map(|(name, node)| {
         let serving = node.endpoint.known()?.serving.as_ref()?;
@@ -126,7 +131,7 @@ pub fn servers(facts: &Facts) -> Vec<ServingMember> {
     answering.collect()
 }
 
-/// Those of them that are to be found behind the endpoint, or the rotation's target: a member's own address leads to that member alone.
+/// The control planes that are expected behind the endpoint or the rotation's target. A node's own address leads only to that node.
 pub fn servers_behind_target(facts: &Facts, intent: &Intent) -> Vec<ServingMember> {
     let rotation = intent.rotation();
     let target = rotation.filter(|it| !it.external).map(|it| &it.target.host);
@@ -148,13 +153,13 @@ pub fn watched(record: &ClusterRecord) -> Vec<Endpoint> {
         .collect()
 }
 
-/// Who dials the address that goes.
+/// The clients that still connect to the old address.
 #[derive(Default)]
 pub struct Dialers {
-    /// Whether everybody who can be reached was asked.
+    /// Whether all reachable nodes have reported.
     pub known: bool,
     pub by: Vec<String>,
-    /// Connections that came through load balancers that serve nothing else, so far.
+    /// The total number of connections through frontends that serve only the old address.
     pub so_far: u64,
 }
 
@@ -171,7 +176,7 @@ pub fn dialers(sources: &Sources<'_>) -> Dialers {
     let watched = desired::endpoint(&other);
     for node in &sources.intent.nodes {
         let Some(agent) = sources.agents.get(&node.name.0).filter(|it| it.connected) else {
-            continue; // waited for elsewhere
+            continue; // The planner waits for disconnected nodes.
         };
         let Some(report) = fresh_report(sources, agent) else {
             dialers.known = false;
@@ -180,7 +185,7 @@ pub fn dialers(sources: &Sources<'_>) -> Dialers {
         if node.balancer {
             count_clients(record, &node.name.0, report, &mut dialers);
         }
-        // A member goes on calling its own address, whatever the endpoint is.
+        // A control plane keeps connecting to its own address, regardless of the endpoint.
         if !(node.member || node.worker) || node.address == other.host {
             continue;
         }
@@ -202,21 +207,21 @@ pub fn dialers(sources: &Sources<'_>) -> Dialers {
     dialers
 }
 
-/// Nodes whose kube-proxy dials the address that goes, and was not started anew yet. One that dials it even after that was told to by another
-/// hand: to start it again and again would change nothing.
+/// The nodes whose kube-proxy connects to the old address and has not been restarted yet. If it still connects after a restart, it was
+/// configured elsewhere, and more restarts would not help.
 pub fn stray_proxies(sources: &Sources<'_>) -> BTreeSet<NodeName> {
     let rotation = sources.record.active.rotation();
     let Some(other) = rotation.and_then(|it| it.other.as_ref()) else {
         return BTreeSet::new();
     };
-    let goes = desired::endpoint(other);
-    let strays = |name: &&NodeName| {
+    let old_address = desired::endpoint(other);
+    let is_stale = |name: &&NodeName| {
         let agent = sources.agents.get(&name.0);
         let report = agent.and_then(|agent| fresh_report(sources, agent));
-        !sources.proxies.contains(*name) && report.is_some_and(|it| proxy_dials(it, &goes))
+        !sources.proxies.contains(*name) && report.is_some_and(|it| proxy_dials(it, &old_address))
     };
     let nodes = sources.intent.nodes.iter().map(|node| &node.name);
-    nodes.filter(strays).cloned().collect()
+    nodes.filter(is_stale).cloned().collect()
 }
 
 fn proxy_dials(report: &NodeReport, address: &Endpoint) -> bool {
@@ -254,8 +259,8 @@ mod tests {
     use quorate_proto::v1::{CertificateInfo, DialCount, EndpointView};
 
     #[test]
-    fn a_kubelet_that_has_just_joined_is_answered_soon() {
-        for (looked, ordered, due) in [
+    fn the_request_of_a_new_kubelet_is_reviewed_soon() {
+        for (reviewed, ordered, due) in [
             (99, Some(98), false),
             (97, Some(98), true),
             (97, Some(40), false),
@@ -264,15 +269,15 @@ mod tests {
         ] {
             let at = |seconds: u64| Time(seconds * 1_000);
             assert_eq!(
-                is_due(at(looked), ordered.map(at), at(100)),
+                is_due(at(reviewed), ordered.map(at), at(100)),
                 due,
-                "{looked} {ordered:?}"
+                "{reviewed} {ordered:?}"
             );
         }
     }
 
     #[test]
-    fn one_that_has_ended_is_seen_by_our_clock() {
+    fn expiry_is_judged_by_the_coordinators_clock() {
         let one = |renewable, not_after_unix| CertificateInfo {
             renewable,
             not_after_unix,
@@ -289,7 +294,7 @@ mod tests {
             (vec![], Observed::Unknown),
             (vec![one(true, 101), one(true, 100)], Observed::Known(true)),
             (vec![one(true, 101)], Observed::Known(false)),
-            // Renews itself; cannot be read.
+            // One is renewed automatically, and the other is unreadable.
             (vec![one(false, 99), one(true, 0)], Observed::Known(false)),
         ] {
             assert_eq!(at_100_s(&certificates), expected, "{certificates:?}");

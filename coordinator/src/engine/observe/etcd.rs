@@ -40,7 +40,7 @@ impl Added {
     }
 }
 
-/// Orders that touch no membership leave it as good as it was: no gap, in which stability would have to be waited for anew.
+/// Only membership orders make this view outdated. Otherwise every order would cause a gap and restart the wait for stability.
 pub fn etcd_view<'a>(sources: &Sources<'_>, agent: &'a AgentState) -> Option<&'a EtcdView> {
     let fresh = agent.connected
         && is_fresh(sources, agent, agent.reported_ms)
@@ -49,12 +49,12 @@ pub fn etcd_view<'a>(sources: &Sources<'_>, agent: &'a AgentState) -> Option<&'a
     report.etcd.as_ref()
 }
 
-/// Also one that answers nobody until it has all of the data.
+/// Whether etcd is running, or is still receiving its data and cannot answer yet.
 pub fn is_there(view: Option<&EtcdView>) -> bool {
     view.is_some_and(|view| view.running || view.receives)
 }
 
-/// The list is a function of etcd's log: of the linearizable ones the view with the highest applied index is the newest.
+/// The member list follows from etcd's log, so the linearizable view with the highest applied index is the newest.
 pub fn member_list(views: &[(&str, &EtcdView)]) -> MemberList {
     let linearizable: Vec<&EtcdView> = views
         .iter()
@@ -73,14 +73,14 @@ pub fn member_list(views: &[(&str, &EtcdView)]) -> MemberList {
             other.cluster_id, newest.cluster_id
         ));
     }
-    // A member that was removed has applied less than whoever lists the others. One that has applied more has another past: a first
-    // member that lost its data has formed its cluster anew, with the ids of the old one.
+    // A removed member has applied less than the members that no longer list it. If it has applied more, the histories differ: a bootstrap
+    // node lost its data and created the cluster again with the same IDs.
     let listed = |id: u64| newest.members.iter().any(|member| member.id == id);
     let knows_more = |v: &EtcdView| v.running && v.applied_index > newest.applied_index;
     let unlisted = |v: &EtcdView| v.member_id != 0 && !listed(v.member_id);
     if let Some((node, _)) = views.iter().find(|(_, v)| knows_more(v) && unlisted(v)) {
         return MemberList::Conflict(format!(
-            "{node} has applied more than those who do not list it: one of them has lost its data"
+            "{node} has applied more entries than the members that do not list it, so one side has lost its data"
         ));
     }
     let members = newest.members.iter().map(|member| Member {
@@ -108,7 +108,7 @@ fn health(views: &[(&str, &EtcdView)], id: u64) -> Observed<MemberHealth> {
             db_size: view.db_size,
             db_quota: match view.db_quota {
                 0 => safety::DEFAULT_DB_QUOTA,
-                told => told,
+                quota => quota,
             },
             alarms: view
                 .alarms

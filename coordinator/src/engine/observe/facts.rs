@@ -24,10 +24,10 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         }
         let mut known = node_facts(sources, &node.name, agent);
         let report = agent.and_then(|agent| fresh_report(sources, agent));
-        let there = report.map(|it| is_there(it.etcd.as_ref()));
+        let present = report.map(|it| is_there(it.etcd.as_ref()));
         let ended = sources.ended.get(&node.name.0).copied().unwrap_or_default();
         known.etcd_down_since =
-            tracker.observe_etcd(&node.name, there.as_ref(), Time(ended.at_ms), sources.now);
+            tracker.observe_etcd(&node.name, present.as_ref(), Time(ended.at_ms), sources.now);
         nodes.insert(node.name.clone(), known);
     }
     if let Some(added) = &tracker.added {
@@ -37,7 +37,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     let dialers = endpoint::dialers(sources);
     tracker.observe_dialers(&dialers, sources.now);
     let dialers = dialers.by;
-    tracker.observe_pools(out_of_pools(sources, &nodes), sources.now);
+    tracker.observe_pools(is_out_of_balancers(sources, &nodes), sources.now);
     let follow = views.iter().filter(|(_, it)| it.running && it.leader != 0);
     tracker.observe_followers(follow.map(|(_, it)| it.member_id), sources.now);
     let list = tracker.observe(member_list(&views), sources.now);
@@ -80,8 +80,11 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     }
 }
 
-/// Whether no load balancer that is not away has the node that leaves; none if one has not told.
-fn out_of_pools(sources: &Sources<'_>, nodes: &BTreeMap<NodeName, NodeFacts>) -> Option<bool> {
+/// Whether all reachable load balancers have dropped the node that is being removed. `None` if one has not reported.
+fn is_out_of_balancers(
+    sources: &Sources<'_>,
+    nodes: &BTreeMap<NodeName, NodeFacts>,
+) -> Option<bool> {
     let leaving = &sources.record.active.removal()?.node;
     let mut out = true;
     for balancer in sources.intent.nodes.iter().filter(|it| it.balancer) {
@@ -121,7 +124,7 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     facts
 }
 
-/// Since which protocol agents know it.
+/// The protocol version that introduced each capability.
 const SINCE: [(Skill, u32); 5] = [
     (Skill::HandOver, 1),
     (Skill::Unstarted, 1),
@@ -155,7 +158,7 @@ fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marks {
         preflight: Digest(wire.preflight.clone()),
         install: Digest(wire.install.clone()),
         images: Digest(wire.images.clone()),
-        // A load balancer that is nothing else bears no cluster's id.
+        // A dedicated load balancer has no cluster ID marker.
         claimed: ours || !wire.load_balancer.is_empty(),
         authority: set(&wire.authority),
         founded: set(&wire.init),
@@ -170,7 +173,7 @@ fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marks {
         } else {
             String::new()
         }),
-        // A load balancer that is nothing else belongs to no cluster by its other marks.
+        // This marker holds the cluster's ID itself, because a dedicated load balancer has no cluster ID marker.
         stopped: !wire.stopped.is_empty() && wire.stopped == sources.record.id,
         configured: if ours {
             let configured = wire.configured_nodes.iter();

@@ -1,5 +1,5 @@
-//! Tracks which nodes have agreed to stop their pods when they are isolated. A node counts only after it has confirmed
-//! the current terms and that is stored, because it may be silent from then on.
+//! Tracks which nodes have agreed to stop their pods when they are isolated. A node counts only after its confirmation of the current
+//! settings is stored, because it may be silent from then on.
 
 use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, IsolationRecord};
@@ -9,7 +9,7 @@ use quorate_planner::model::{Intent, NodeName};
 use quorate_proto::v1::{Endpoint, Isolation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of everybody, with a policy: silence has to be noticed in good time. A heartbeat is a few bytes.
+/// The heartbeat interval of all nodes under a dead node policy, which must notice silence quickly. A heartbeat is only a few bytes.
 const HEARTBEAT_MS: u32 = 1_000;
 
 pub fn heartbeat_ms(intent: &Intent) -> u32 {
@@ -19,7 +19,7 @@ pub fn heartbeat_ms(intent: &Intent) -> u32 {
     }
 }
 
-/// What nodes are told; nothing where no terms were ever given.
+/// The fencing settings to send to nodes. `None` if fencing was never enabled.
 pub fn terms(record: &ClusterRecord) -> Option<Isolation> {
     let IsolationRecord {
         fence_ms,
@@ -45,7 +45,7 @@ fn api_servers(spec: &Spec) -> Vec<Endpoint> {
     spec.members().map(server).collect()
 }
 
-/// On the terms of the file as it is now.
+/// The nodes that have confirmed the fencing settings of the current cluster file.
 pub fn armed(record: &ClusterRecord, intent: &Intent) -> BTreeSet<NodeName> {
     let known = &record.isolation;
     let current = dead::fence_ms(intent) == Some(known.fence_ms);
@@ -53,7 +53,7 @@ pub fn armed(record: &ClusterRecord, intent: &Intent) -> BTreeSet<NodeName> {
     armed.cloned().map(NodeName).collect()
 }
 
-/// What the record is to say, if it does not. Written before nodes are told.
+/// The new fencing record, if it has changed. It is stored before it is sent to the nodes.
 pub fn next(
     record: &ClusterRecord,
     intent: &Intent,
@@ -71,7 +71,7 @@ pub fn next(
     let wanted = |name: &String| fence_ms > 0 && intent.nodes.first(name).is_some();
     next.armed.retain(wanted);
     for (name, agent) in agents.iter().filter(|(name, _)| wanted(name)) {
-        // Of a node that is away stands what it said last.
+        // A disconnected node keeps its last confirmation.
         let Some(report) = agent.report.as_deref().filter(|_| agent.connected) else {
             continue;
         };

@@ -6,10 +6,10 @@ use crate::engine::state::{ClusterRecord, desired};
 use quorate_proto::v1::EndpointCarrier;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// On a control plane.
+/// The command that prints a new join command on a control plane.
 pub const NEW_LINE: &str = "kubeadm token create --print-join-command";
 
-/// Ids of the tokens that are alive, by the newest list that any member has told.
+/// The IDs of the valid tokens, from the newest list that a control plane has reported.
 pub fn alive(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
     let lists = agents.values().filter_map(|agent| {
         let report = agent.report.as_ref().filter(|_| agent.connected)?;
@@ -22,7 +22,7 @@ pub fn alive(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
     tokens.cloned().collect()
 }
 
-/// Those of before the endpoint moved last.
+/// The valid tokens that were issued before the last rotation.
 fn issued_before_move(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
@@ -31,11 +31,11 @@ fn issued_before_move(
     alive.intersection(&record.join_tokens).cloned().collect()
 }
 
-/// Their tokens sign the new cluster-info, and the authority is the same.
-fn reissued(record: &ClusterRecord) -> String {
+/// How to update a join command. Only the endpoint changes: the old tokens sign the new cluster-info, and the CA is the same.
+fn update_hint(record: &ClusterRecord) -> String {
     let endpoint = desired::address(record.spec.cluster.endpoint.as_ref());
     format!(
-        "begin them with `kubeadm join {endpoint}`, the rest holds; or on a control plane: {NEW_LINE}"
+        "change them to start with `kubeadm join {endpoint}`, or run on a control plane: {NEW_LINE}"
     )
 }
 
@@ -48,13 +48,13 @@ pub fn carriers(
         place: format!("join lines with the token {token}"),
         value: "an earlier endpoint".into(),
         state: "outside".into(),
-        next: reissued(record),
+        next: update_hint(record),
         ..EndpointCarrier::default()
     };
     tokens.map(carrier).collect()
 }
 
-/// What is said when the earlier address goes.
+/// The warning to show when the old address is dropped.
 pub fn drop_warning(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
@@ -62,9 +62,9 @@ pub fn drop_warning(
     let tokens = issued_before_move(record, agents);
     (!tokens.is_empty()).then(|| {
         format!(
-            "join lines with the tokens {} name the address that goes; {}",
+            "join commands with the tokens {} use the old address; {}",
             tokens.join(", "),
-            reissued(record)
+            update_hint(record)
         )
     })
 }

@@ -13,19 +13,19 @@ use quorate_proto::limits::REPORT_AT_WORK_MS;
 use quorate_proto::v1::{EtcdView, KubeView};
 use std::collections::BTreeMap;
 
-/// A node that was taken out of service may be away for days: nobody waits for a second.
-const AWAITED_MS: u32 = 5_000;
-/// That, and a report that takes its two seconds.
-const CURRENT_MS: u64 = 7_500;
+/// The report interval if all suspects are already out of service. They may be away for days, so a delay does not matter.
+const OUT_OF_SERVICE_REPORT_MS: u32 = 5_000;
+/// [`OUT_OF_SERVICE_REPORT_MS`], plus the two seconds that a report can take.
+const MAX_REPORT_AGE_MS: u64 = 7_500;
 
-/// Since when each witness has seen nothing. In memory: after a restart of the coordinator it is observed anew.
+/// Since when each lease and peer connection has shown no sign of life. This is observed again after the coordinator restarts.
 #[derive(Default)]
 pub struct Witnesses {
     leases: BTreeMap<NodeName, Lease>,
     peers: BTreeMap<NodeName, Time>,
 }
 
-/// Fills in what is known of each node's life.
+/// Fills in the liveness of each node.
 pub fn observe(
     sources: &Sources<'_>,
     list: &MemberList,
@@ -35,7 +35,7 @@ pub fn observe(
     witnesses.leases.retain(|name, _| nodes.contains_key(name));
     witnesses.peers.retain(|name, _| nodes.contains_key(name));
     let off = !dead::acts(sources.intent) && sources.record.out_of_service.is_empty();
-    // A start ends only once nodes are seen to be ready, whatever is done about dead ones.
+    // A cluster start waits until the nodes are Ready, regardless of the dead node policy.
     let off = off && sources.record.active.shutdown().is_none();
     if off || sources.intent.distribution != Distribution::Kubeadm {
         return;
@@ -65,20 +65,20 @@ pub fn observe(
         };
         facts.life = Life {
             silent_since: silent_since(facts, sources.now),
-            ..witnesses.look(&node.name, &views, sources)
+            ..witnesses.liveness(&node.name, &views, sources)
         };
         let member = match list {
             MemberList::Known(members) => members.iter().find(|it| it.peer_url == node.peer_url),
             MemberList::Unknown | MemberList::Conflict(_) => None,
         };
-        let away = member.and_then(|member| peer_away(&views, member.id));
+        let away = member.and_then(|member| is_peer_disconnected(&views, member.id));
         facts.life.peer_away_since = witnesses.peer(&node.name, away, sources.now);
     }
 }
 
-/// Silent nodes are reported on twice a second, and at least as often as [`AWAITED_MS`]; what is older is not what is.
+/// Control planes report on silent nodes at least every [`OUT_OF_SERVICE_REPORT_MS`], so older reports are outdated.
 fn is_current(agent: &AgentState, now: Time) -> bool {
-    agent.connected && now.since(Time(agent.reported_ms)) <= CURRENT_MS
+    agent.connected && now.since(Time(agent.reported_ms)) <= MAX_REPORT_AGE_MS
 }
 
 fn kube(agent: &AgentState) -> Option<&KubeView> {
@@ -89,7 +89,7 @@ fn etcd(agent: &AgentState) -> Option<&EtcdView> {
     agent.report.as_deref()?.etcd.as_ref()
 }
 
-/// By name, whether every control plane that tells has it as ready; none if none tells.
+/// For each node, whether all reporting control planes see it as Ready. `None` if none reports.
 fn ready<'a>(views: &[&'a AgentState]) -> Option<BTreeMap<&'a str, bool>> {
     let mut all: Option<BTreeMap<&str, bool>> = None;
     for kube in views.iter().filter_map(|agent| kube(agent)) {
@@ -103,7 +103,7 @@ fn ready<'a>(views: &[&'a AgentState]) -> Option<BTreeMap<&'a str, bool>> {
     all
 }
 
-/// An agent whose certificate was taken back, or that never enrolled, tells nothing by its silence.
+/// The silence of an agent that was revoked or never enrolled proves nothing.
 fn silent_since(node: &NodeFacts, now: Time) -> Observed<Option<Time>> {
     if !node.enrolled {
         return Observed::Unknown;
@@ -112,41 +112,41 @@ fn silent_since(node: &NodeFacts, now: Time) -> Observed<Option<Time>> {
     Observed::Known(silent.then_some(node.heard))
 }
 
-/// None: nobody tells. The leader does; agents of the last release told of each member's connections, of which one proves a life.
-fn peer_away(views: &[&AgentState], id: u64) -> Option<bool> {
-    let told: Vec<bool> = views
+/// `None` if no member reports on its peers. The leader does. With older agents every member does, and one connection proves liveness.
+fn is_peer_disconnected(views: &[&AgentState], id: u64) -> Option<bool> {
+    let reported: Vec<bool> = views
         .iter()
         .filter_map(|agent| etcd(agent))
         .filter(|view| view.peers_known && view.member_id != id)
         .map(|view| view.peers_away.contains(&id))
         .collect();
-    (!told.is_empty()).then(|| told.iter().all(|away| *away))
+    (!reported.is_empty()).then(|| reported.iter().all(|away| *away))
 }
 
 impl Witnesses {
-    /// Leases only grow: an API server whose memory is behind shows an older one.
-    fn look(&mut self, name: &NodeName, views: &[&AgentState], sources: &Sources<'_>) -> Life {
+    /// A lease only moves forward. An API server with a stale cache may show an older one.
+    fn liveness(&mut self, name: &NodeName, views: &[&AgentState], sources: &Sources<'_>) -> Life {
         let now = sources.now;
-        let told = views.iter().filter_map(|agent| {
+        let reported = views.iter().filter_map(|agent| {
             let lives = &kube(agent)?.lives;
             let life = lives.iter().find(|life| life.name == name.0)?;
             Some((life, agent.reported_ms))
         });
-        let newest = told.max_by_key(|(life, at)| (life.lease_unix_us, *at));
-        let Some((told, at)) = newest else {
+        let newest = reported.max_by_key(|(life, at)| (life.lease_unix_us, *at));
+        let Some((reported, at)) = newest else {
             return Life::default();
         };
         let lease = self.leases.entry(name.clone()).or_insert(Lease {
-            renewed_us: told.lease_unix_us,
+            renewed_us: reported.lease_unix_us,
             unchanged_since: now,
         });
-        if told.lease_unix_us > lease.renewed_us {
+        if reported.lease_unix_us > lease.renewed_us {
             *lease = Lease {
-                renewed_us: told.lease_unix_us,
+                renewed_us: reported.lease_unix_us,
                 unchanged_since: now,
             };
         }
-        // What was read before an order ended tells of a world that is gone.
+        // A Node object that was read before an order ended is outdated.
         let ended = sources
             .ended
             .values()
@@ -155,10 +155,10 @@ impl Witnesses {
             .unwrap_or_default();
         let object = match at >= ended {
             true => Observed::Known(NodeObject {
-                ready: told.ready,
-                tainted: told.tainted,
-                terminating: told.terminating,
-                to_free: told.to_free,
+                ready: reported.ready,
+                tainted: reported.tainted,
+                terminating: reported.terminating,
+                to_free: reported.to_free,
             }),
             false => Observed::Unknown,
         };
@@ -169,7 +169,7 @@ impl Witnesses {
         }
     }
 
-    /// What nobody tells for a moment begins anew: a connection may have been there in between.
+    /// Any gap in the reports restarts the timer, because the peer may have been connected meanwhile.
     fn peer(&mut self, name: &NodeName, away: Option<bool>, now: Time) -> Observed<Option<Time>> {
         if away != Some(true) {
             self.peers.remove(name);
@@ -185,13 +185,13 @@ impl Witnesses {
     }
 }
 
-/// Of control planes: with somebody silent they look closely.
+/// The report interval of control planes, which is shorter while a node is silent.
 pub fn watch_interval_ms(facts: &Facts, suspects: &[NodeName], usual: u32) -> u32 {
     let known = |node: &NodeName| facts.out_of_service.contains_key(node);
     if suspects.is_empty() {
         usual
     } else if suspects.iter().all(known) {
-        AWAITED_MS.min(usual)
+        OUT_OF_SERVICE_REPORT_MS.min(usual)
     } else {
         REPORT_AT_WORK_MS.min(usual)
     }

@@ -168,7 +168,7 @@ impl Observer {
     }
 }
 
-/// Orders under way, and steps that are being set up and have no order of their own yet.
+/// The running orders, and the steps that wait for their prerequisites and have no order yet.
 pub fn running<'a>(
     pending: impl IntoIterator<Item = &'a Arc<OrderRecord>>,
     setting_up: &[Running],
@@ -189,7 +189,7 @@ mod tests {
     use crate::store::Store;
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_left_is_heard_from_the_first_report_on_when_it_comes_back() {
+    async fn the_last_order_of_a_removed_node_is_forgotten() {
         let world = World::new(&["n1"]);
         let engine = start(&world, &Arc::new(Store::in_memory()));
         let file =

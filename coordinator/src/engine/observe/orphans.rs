@@ -6,27 +6,27 @@ use quorate_planner::model::{NodeName, Stranger};
 use quorate_proto::v1::KubeNode;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From the newest list of Node objects. While nobody lists them nothing is known, and nothing new either.
+/// Uses the newest list of Node objects. Returns nothing while no control plane lists them.
 pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeName, Stranger> {
     let Some(list) = node_objects(sources) else {
         return BTreeMap::new();
     };
-    let of_nobody = |node: &&KubeNode| sources.intent.node(&NodeName(node.name.clone())).is_none();
-    let strangers: BTreeMap<NodeName, &KubeNode> = list
+    let is_orphan = |node: &&KubeNode| sources.intent.node(&NodeName(node.name.clone())).is_none();
+    let orphans: BTreeMap<NodeName, &KubeNode> = list
         .iter()
-        .filter(of_nobody)
+        .filter(is_orphan)
         .map(|node| (NodeName(node.name.clone()), node))
         .collect();
-    let names: BTreeSet<NodeName> = strangers.keys().cloned().collect();
+    let names: BTreeSet<NodeName> = orphans.keys().cloned().collect();
     tracker.observe_strangers(&names, sources.now);
-    let stranger = |name: &NodeName, node: &KubeNode| Stranger {
+    let orphan = |name: &NodeName, node: &KubeNode| Stranger {
         ready: node.ready,
         reported: !node.kubelet_version.is_empty(),
         seen_since: tracker.stranger_since(name).unwrap_or(sources.now),
     };
-    strangers
+    orphans
         .iter()
-        .map(|(name, node)| (name.clone(), stranger(name, node)))
+        .map(|(name, node)| (name.clone(), orphan(name, node)))
         .collect()
 }
 
@@ -40,7 +40,7 @@ pub fn dirty_objects(sources: &Sources<'_>) -> BTreeSet<NodeName> {
     dirty.cloned().map(NodeName).collect()
 }
 
-/// The newest list that a control plane has told.
+/// The newest list of Node objects that a control plane has reported.
 fn node_objects<'a>(sources: &Sources<'a>) -> Option<&'a [KubeNode]> {
     let lists = sources.intent.members().filter_map(|node| {
         let agent = sources.agents.get(&node.name.0)?;

@@ -9,20 +9,20 @@ use quorate_proto::limits::{
 };
 use std::collections::BTreeMap;
 
-/// While work is under way agents report twice a second: silence of six seconds means that something is wrong.
+/// Agents report twice a second during an operation, so six seconds of silence indicate a problem.
 pub const FRESH_AT_WORK_MS: u64 = 6_000;
-/// At rest reports come every 15 s: three of them may be missed.
+/// Idle agents report every 15 s, and three reports may be missed.
 pub const FRESH_AT_REST_MS: u64 = 45_000;
-/// Of the workers of one cluster while work is under way. A worker reports by itself when an order on it has ended, which is what work
-/// waits for; the rest tells of a machine that changes without us. With a hundred workers each reports twice a second.
+/// The limit for all workers of a cluster during an operation, so a hundred workers each report twice a second. A worker also reports when
+/// its order ends, which is what operations wait for. The periodic reports only reveal outside changes.
 const WORKER_REPORTS_A_SECOND: u32 = 200;
-/// Reports, or heartbeats, that may be missed before what the last one said counts as unknown.
+/// How many reports or heartbeats may be missed before the last one is outdated.
 const MISSED: u64 = 3;
-/// Of members and load balancers, always: sessions outlive their machines by half a minute, and for as long a dead one would look
-/// healthy.
+/// The heartbeat interval of members and load balancers. A session outlives its machine by half a minute, so without heartbeats a dead node
+/// would look healthy for that long.
 const WATCHED_HEARTBEAT_MS: u32 = 2_000;
 
-/// Decisions wait for what members and load balancers see, and never for what a worker sees.
+/// Decisions wait for the reports of members and load balancers, but never for those of workers.
 pub fn is_watched(node: &NodeIntent) -> bool {
     node.member || node.balancer
 }
@@ -37,7 +37,7 @@ pub fn worker_ms(intent: &Intent, at_work: bool) -> u32 {
     }
 }
 
-/// Each control plane lists all nodes: in large clusters they do that as seldom as workers report at work.
+/// Each control plane lists all nodes, so in a large idle cluster it reports as rarely as workers do during an operation.
 pub fn watched_ms(intent: &Intent, at_work: bool) -> u32 {
     match at_work {
         true => REPORT_AT_WORK_MS,
@@ -45,12 +45,12 @@ pub fn watched_ms(intent: &Intent, at_work: bool) -> u32 {
     }
 }
 
-/// For how long a report holds, or a heartbeat, from nodes that send one as often as that.
+/// How long a report or heartbeat stays valid if it is sent at this interval.
 pub fn fresh_ms(report_ms: u32) -> u64 {
     (MISSED * u64::from(report_ms)).clamp(FRESH_AT_WORK_MS, FRESH_AT_REST_MS)
 }
 
-/// 0: as agents do by themselves.
+/// 0 means the agent's default.
 pub fn heartbeat_ms(intent: &Intent, watched: bool) -> u32 {
     match isolation::heartbeat_ms(intent) {
         0 if watched => WATCHED_HEARTBEAT_MS,
@@ -58,7 +58,7 @@ pub fn heartbeat_ms(intent: &Intent, watched: bool) -> u32 {
     }
 }
 
-/// For those who only look: a session that says nothing any more proves nothing.
+/// Marks agents that have missed their heartbeats as disconnected, for requests that observe only once.
 pub fn disconnect_silent(agents: &mut BTreeMap<String, AgentState>, intent: &Intent, now: Time) {
     for node in &intent.nodes {
         let beat_ms = match heartbeat_ms(intent, is_watched(node)) {
@@ -80,7 +80,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn a_report_holds_for_some_more() {
+    fn a_report_stays_valid_for_several_intervals() {
         for (report_ms, holds_ms) in [
             (REPORT_AT_WORK_MS, FRESH_AT_WORK_MS),
             (5_000, 15_000),
@@ -90,8 +90,8 @@ mod tests {
         }
     }
 
-    /// As the agents are told while the cluster is at work.
-    async fn told(balancers: usize) -> (u32, u32) {
+    /// A load balancer's report interval during an operation and after it.
+    async fn report_intervals(balancers: usize) -> (u32, u32) {
         let names: Vec<String> = (0..balancers).map(|n| format!("b{n}")).collect();
         let all: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
         let world = World::new(&all);
@@ -114,11 +114,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nodes_are_quick_at_work_and_slow_at_rest() {
-        assert_eq!(told(3).await, (REPORT_AT_WORK_MS, WATCHED_AT_REST_MS));
+    async fn nodes_report_often_only_during_an_operation() {
+        assert_eq!(
+            report_intervals(3).await,
+            (REPORT_AT_WORK_MS, WATCHED_AT_REST_MS)
+        );
     }
 
-    /// Of one member, n0, and workers.
+    /// A desired state with one member, n0, and `workers` workers.
     fn intent(workers: usize) -> Intent {
         use quorate_planner::intent::{Digest, NodeName, Wants};
         let node = |n: usize| NodeIntent {
@@ -145,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_misses_three_heartbeats_is_lost() {
+    fn a_node_that_misses_three_heartbeats_is_disconnected() {
         for (node, silent_ms, there) in [
             ("n0", 6_000, true),
             ("n0", 6_001, false),
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn many_workers_share_what_a_second_holds() {
+    fn workers_report_less_often_in_large_clusters() {
         for (workers, at_work, members_at_rest) in [
             (1, REPORT_AT_WORK_MS, WATCHED_AT_REST_MS),
             (100, REPORT_AT_WORK_MS, WATCHED_AT_REST_MS),

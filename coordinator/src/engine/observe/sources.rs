@@ -9,7 +9,7 @@ use quorate_proto::v1::NodeReport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// All that facts are made of.
+/// The inputs from which facts are built.
 pub struct Sources<'a> {
     pub record: &'a ClusterRecord,
     pub intent: &'a Intent,
@@ -19,41 +19,40 @@ pub struct Sources<'a> {
     pub running: Vec<Running>,
     pub findings: &'a BTreeMap<String, Arc<FindingsRecord>>,
     pub fresh_ms: u64,
-    /// The same, of nodes that are workers only: these report less often when there are many.
+    /// Like `fresh_ms`, for nodes that are only workers. They report less often in large clusters.
     pub workers_fresh_ms: u64,
-    /// When the last order of each node ended, and the last membership order of all: what was reported before tells of a
-    /// world that is gone.
+    /// When each node's last order ended, and when the last membership order of any node ended. Earlier reports are outdated.
     pub ended: &'a BTreeMap<String, Ended>,
     pub membership_ended_ms: u64,
-    /// Likewise for the cluster's own objects.
+    /// When an order last wrote the cluster's API objects.
     pub objects_ended_ms: u64,
-    /// When requests for serving certificates were last looked at: what was left then stays for a person.
+    /// When the requests for serving certificates were last reviewed. Those that were not approved are left to the operator.
     pub approved_ms: u64,
-    /// Nodes from which the rotation's target was proven, in this run.
+    /// The nodes that have verified the rotation's target since the coordinator started.
     pub proven: &'a BTreeSet<NodeName>,
-    /// Nodes whose kube-proxy was started anew by an order, in this operation.
+    /// The nodes on which this operation has restarted kube-proxy.
     pub proxies: &'a BTreeSet<NodeName>,
-    /// Whether the operation under way is to prove a foreign load balancer.
+    /// Whether the running operation must verify an external load balancer.
     pub verify: bool,
-    /// Since when this coordinator has listened.
+    /// When this coordinator started listening to agents.
     pub started_ms: u64,
-    /// What storage said last.
+    /// The last answer to a storage check.
     pub storage: Option<Answer>,
     pub now: Time,
 }
 
-/// The end of an order, as its node's reports are judged by it.
+/// When an order ended, which decides whether its node's reports are outdated.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ended {
     pub at_ms: u64,
-    /// The first report of the session that was begun after it: one that was on its way then still shows what was before. 0: unknown.
+    /// The number of the first report that was started after the order ended, or 0 if unknown. Earlier reports may arrive later.
     pub report: u64,
 }
 
 impl Ended {
     pub fn is_before(self, agent: &AgentState) -> bool {
         let report = agent.report.as_deref();
-        // A quick agent's report comes in the result's own millisecond, which `at_ms` is past: its number tells then.
+        // A fast agent reports in the same millisecond as the result, which is just before `at_ms`. The report's number then decides.
         let from_ms = self.at_ms.saturating_sub(u64::from(self.report > 0));
         agent.reported_ms >= from_ms && report.is_some_and(|it| it.sequence >= self.report)
     }

@@ -8,32 +8,32 @@ use quorate_planner::model::{Member, MemberList, NodeName, Time};
 use quorate_planner::safety;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A report that is late, or left out because an order has just ended, is no sign of trouble: at work they come twice a second.
-/// Nothing is ever begun in such a gap, as all must be known at that moment; etcd asks for five connected seconds itself.
+/// The longest gap in reports that does not reset stability. Reports come twice a second, but may be late or discarded after an order. No
+/// change starts during a gap, because all facts must be known then, and etcd itself requires five seconds of connection.
 const GAP_MS: u64 = 2_000;
 
 #[derive(Default)]
 pub struct Tracker {
     seen: BTreeMap<String, Time>,
-    /// Members that answer, learners too: since when, and when last.
+    /// When each responding member, including learners, was first and last seen.
     answering: BTreeMap<u64, (Time, Time)>,
-    /// Leader and term that all voters agree on while all are healthy: since when, and when last.
+    /// The leader and term on which all voters have agreed while healthy.
     stable: Option<Stable>,
     voters: Vec<u64>,
-    /// Since when there has been no list.
+    /// Since when the member list has been unknown.
     unknown: Option<Time>,
-    /// Nodes whose agents see no etcd: since when.
+    /// Since when each node's agent has seen no etcd.
     down: BTreeMap<NodeName, Time>,
-    /// Since when nobody has been seen dialing the address that goes.
+    /// Since when no client has connected to the old address.
     quiet: Option<Time>,
     dialed: Option<u64>,
-    /// Since when the load balancers have been without the node that leaves.
+    /// Since when the node that is being removed has been out of all load balancers.
     out: Option<Time>,
     /// The learner that was added last, unless a member has been removed since.
     pub added: Option<Added>,
     pub lives: Witnesses,
-    /// Node objects of no node of the file: since when.
-    strangers: BTreeMap<NodeName, Time>,
+    /// Since when each orphaned Node object has been seen.
+    orphans: BTreeMap<NodeName, Time>,
 }
 
 struct Stable {
@@ -43,7 +43,7 @@ struct Stable {
     last: Time,
 }
 
-enum Seen {
+enum Agreement {
     /// All voters are healthy and agree.
     Good {
         leader: u64,
@@ -60,11 +60,11 @@ impl Tracker {
         let mut members = match list {
             MemberList::Known(members) => members,
             MemberList::Unknown => {
-                self.follow(&Seen::Unknown, now);
+                self.follow(&Agreement::Unknown, now);
                 return MemberList::Unknown;
             }
             MemberList::Conflict(detail) => {
-                self.follow(&Seen::Bad, now);
+                self.follow(&Agreement::Bad, now);
                 return MemberList::Conflict(detail);
             }
         };
@@ -84,22 +84,24 @@ impl Tracker {
             .filter(|m| !m.learner)
             .map(|m| m.id)
             .collect();
-        self.follow(&judge(&members), now);
+        self.follow(&agreement(&members), now);
         MemberList::Known(members)
     }
 
-    /// Members that follow a leader. A learner does before it can say how healthy it is.
+    /// Records the members that follow a leader. A learner does so before it can report its health.
     pub fn observe_followers(&mut self, ids: impl Iterator<Item = u64>, now: Time) {
         for id in ids {
             self.answering.entry(id).or_insert((now, now)).1 = now;
         }
     }
 
-    fn follow(&mut self, seen: &Seen, now: Time) {
+    fn follow(&mut self, seen: &Agreement, now: Time) {
         self.stable = match (seen, self.stable.take()) {
-            (Seen::Bad, _) | (Seen::Unknown, None) => None,
-            (Seen::Unknown, Some(stable)) => (now.since(stable.last) <= GAP_MS).then_some(stable),
-            (Seen::Good { leader, term }, Some(stable))
+            (Agreement::Bad, _) | (Agreement::Unknown, None) => None,
+            (Agreement::Unknown, Some(stable)) => {
+                (now.since(stable.last) <= GAP_MS).then_some(stable)
+            }
+            (Agreement::Good { leader, term }, Some(stable))
                 if (stable.leader, stable.term) == (*leader, *term) =>
             {
                 Some(Stable {
@@ -107,7 +109,7 @@ impl Tracker {
                     ..stable
                 })
             }
-            (Seen::Good { leader, term }, _) => Some(Stable {
+            (Agreement::Good { leader, term }, _) => Some(Stable {
                 leader: *leader,
                 term: *term,
                 since: now,
@@ -116,7 +118,7 @@ impl Tracker {
         };
     }
 
-    /// A learner that is promoted has been connected since it started, which is what etcd asks for.
+    /// A promoted learner counts from its start, because etcd requires only that it has been connected.
     pub fn stable_since(&self) -> Option<Time> {
         let mut since = self.stable.as_ref()?.since;
         for voter in &self.voters {
@@ -125,7 +127,7 @@ impl Tracker {
         Some(since)
     }
 
-    /// A report that is late says nothing new.
+    /// Returns since when the node's etcd has been down. A missing report changes nothing.
     pub fn observe_etcd(
         &mut self,
         node: &NodeName,
@@ -141,16 +143,16 @@ impl Tracker {
             Some(false) => Some(*self.down.entry(node.clone()).or_insert(now)),
             None => self.down.get(node).copied(),
         };
-        // What was last ordered there may have started it.
+        // The node's last order may have started etcd.
         since.map(|since| since.max(ended))
     }
 
-    /// Of nodes that have left nothing is kept.
+    /// Forgets the nodes that were removed.
     pub fn keep_nodes(&mut self, stays: impl Fn(&NodeName) -> bool) {
         self.down.retain(|name, _| stays(name));
     }
 
-    /// A connection that came and went between two observations shows in the load balancers' count of them.
+    /// A short connection between two observations shows in the load balancers' total count.
     pub fn observe_dialers(&mut self, dialers: &Dialers, now: Time) {
         let more = self.dialed.replace(dialers.so_far) != Some(dialers.so_far);
         self.quiet = if dialers.known && dialers.by.is_empty() && !more {
@@ -160,7 +162,7 @@ impl Tracker {
         };
     }
 
-    /// A report that is due is no sign of its return.
+    /// A missing report does not mean that the node is back in a load balancer.
     pub fn observe_pools(&mut self, out: Option<bool>, now: Time) {
         self.out = match out {
             Some(true) => self.out.or(Some(now)),
@@ -169,16 +171,16 @@ impl Tracker {
         };
     }
 
-    /// Those that are listed now, each with since when.
+    /// Records since when each of the `listed` orphans has been seen.
     pub fn observe_strangers(&mut self, listed: &BTreeSet<NodeName>, now: Time) {
-        self.strangers.retain(|name, _| listed.contains(name));
+        self.orphans.retain(|name, _| listed.contains(name));
         for name in listed {
-            self.strangers.entry(name.clone()).or_insert(now);
+            self.orphans.entry(name.clone()).or_insert(now);
         }
     }
 
     pub fn stranger_since(&self, name: &NodeName) -> Option<Time> {
-        self.strangers.get(name).copied()
+        self.orphans.get(name).copied()
     }
 
     pub fn unknown_since(&self) -> Option<Time> {
@@ -194,24 +196,24 @@ impl Tracker {
     }
 }
 
-/// Who leads, in which term, if all voters are known to be healthy and agree.
-fn judge(members: &[Member]) -> Seen {
+/// The leader and term, if all voters are known to be healthy and agree.
+fn agreement(members: &[Member]) -> Agreement {
     let voters: Vec<&Member> = members.iter().filter(|m| !m.learner).collect();
     let known: Vec<_> = voters.iter().filter_map(|m| m.health.known()).collect();
     let healthy = safety::healthy_voters(members);
     let Some(first) = known.first() else {
-        return Seen::Unknown;
+        return Agreement::Unknown;
     };
     let agree = known
         .iter()
         .all(|h| h.leader == first.leader && h.term == first.term);
     if !agree || healthy < known.len() {
-        return Seen::Bad;
+        return Agreement::Bad;
     }
     if known.len() < voters.len() {
-        return Seen::Unknown;
+        return Agreement::Unknown;
     }
-    Seen::Good {
+    Agreement::Good {
         leader: first.leader,
         term: first.term,
     }
@@ -246,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn stability_starts_anew_with_each_change() {
+    fn stability_restarts_with_each_change() {
         let mut tracker = Tracker::default();
         tracker.observe(list(1, true), Time(10));
         tracker.observe(list(1, true), Time(20));
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_report_is_no_change_and_silence_is() {
+    fn a_late_report_keeps_stability_but_silence_resets_it() {
         let mut tracker = Tracker::default();
         tracker.observe(list(1, true), Time(10));
         tracker.observe(MemberList::Unknown, Time(10 + GAP_MS));
@@ -294,7 +296,7 @@ mod tests {
             let seen = tracker.observe_etcd(&node, running.as_ref(), Time(0), Time(at));
             assert_eq!(seen, since.map(Time), "at {at}");
         }
-        // Its start was ordered, and nothing has been heard of what came of it.
+        // A start was ordered, and no report has arrived since.
         let seen = tracker.observe_etcd(&node, None, Time(80), Time(90));
         assert_eq!(seen, Some(Time(80)));
     }

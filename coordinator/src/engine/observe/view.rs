@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// What is durable of a cluster.
+/// A cluster's stored records.
 pub struct StoredView {
     pub record: Arc<ClusterRecord>,
-    /// The record's, resolved.
+    /// The desired state that is derived from the record.
     pub intent: Arc<Intent>,
-    /// The record's revision in the store: operators write it too.
+    /// The record's revision in the store. Operators' requests write the record too.
     pub stored: Revision,
     pub operation: Option<OperationRecord>,
     pub slot: Option<SlotRecord>,
-    /// Orders under way, by their ids.
+    /// The running orders, by ID.
     pub pending: Arc<BTreeMap<String, Arc<OrderRecord>>>,
     pub now: Time,
 }
@@ -49,13 +49,13 @@ impl StoredView {
         self.operation.as_ref()?.cancelled_by.as_deref()
     }
 
-    /// Whether there is an operation of which steps may begin.
+    /// Whether an operation is running and has not been cancelled.
     pub fn may_start_steps(&self) -> bool {
         self.operation.is_some() && self.cancelled_by().is_none()
     }
 }
 
-/// That, and what was observed.
+/// The stored records together with the observed facts.
 pub struct View {
     pub durable: StoredView,
     pub agents: BTreeMap<String, AgentState>,

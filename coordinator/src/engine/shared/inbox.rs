@@ -10,14 +10,14 @@ pub enum LoopEvent {
     Wake,
     Connected(String, Share),
     Progress(String, OrderProgress),
-    /// With the time when it came, in Unix milliseconds.
+    /// Includes the time of arrival, in Unix milliseconds.
     Done(String, Box<OrderDone>, u64, Share),
-    /// What steps need of other nodes came, or did not.
+    /// The prerequisites of some steps were fetched, or could not be.
     Fetched(Vec<Fetched>),
 }
 
 impl LoopEvent {
-    /// Whether the next round may come a moment later.
+    /// Whether the next round may be delayed briefly.
     pub fn may_wait(&self) -> bool {
         match self {
             LoopEvent::Wake | LoopEvent::Progress(..) | LoopEvent::Connected(..) => true,
@@ -36,7 +36,7 @@ impl LoopEvent {
     }
 }
 
-/// What members gave for a step.
+/// What the members returned for a step.
 #[derive(Default)]
 pub struct Prerequisites {
     pub sealed: Vec<u8>,
@@ -51,5 +51,5 @@ impl fmt::Debug for Prerequisites {
     }
 }
 
-/// None: nobody was asked, and a round decides anew.
+/// The result is `None` if no member was asked. The next round then decides again.
 pub type Fetched = (SideStep, Option<Result<Prerequisites, Problem>>);

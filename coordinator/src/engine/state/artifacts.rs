@@ -9,18 +9,18 @@ use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-/// Choices that are held: one for each set of roles, architecture and version. Plans may ask for any version, and cost a search then.
-const MAX_HELD: usize = 100;
+/// The cache size. There is one entry for each combination of roles, architecture and version, and a plan may ask for any version.
+const MAX_CACHED: usize = 100;
 
 pub struct Choices {
     artifacts: Arc<Artifacts>,
     store: Arc<Store>,
-    held: Mutex<Held>,
+    cache: Mutex<Cache>,
 }
 
-/// For as long as no artifact is added.
+/// The cached choices, which are valid until the artifacts change.
 #[derive(Default)]
-struct Held {
+struct Cache {
     changes: Option<u64>,
     chosen: HashMap<Needs, Vec<ArtifactRef>>,
 }
@@ -30,31 +30,31 @@ impl Choices {
         Choices {
             artifacts,
             store,
-            held: Mutex::default(),
+            cache: Mutex::default(),
         }
     }
 }
 
 impl ArtifactChoice for Choices {
     fn choose(&self, needs: &Needs) -> Vec<ArtifactRef> {
-        let mut held = lock(&self.held);
+        let mut cache = lock(&self.cache);
         let changes = self.store.changes(Kind::Artifact);
-        if held.changes != Some(changes) || held.chosen.len() >= MAX_HELD {
-            held.chosen.clear();
-            held.changes = Some(changes);
+        if cache.changes != Some(changes) || cache.chosen.len() >= MAX_CACHED {
+            cache.chosen.clear();
+            cache.changes = Some(changes);
         }
-        if let Some(chosen) = held.chosen.get(needs) {
+        if let Some(chosen) = cache.chosen.get(needs) {
             return chosen.clone();
         }
         match self.artifacts.oldest_first() {
             Ok(all) => {
                 let chosen = choose(all, needs);
-                held.chosen.insert(needs.clone(), chosen.clone());
+                cache.chosen.insert(needs.clone(), chosen.clone());
                 chosen
             }
             Err(error) => {
                 self.store.notice(format!(
-                    "nodes get no artifacts, as the list of them cannot be read: {error}. If a newer quorate wrote it, \
+                    "nodes get no artifacts, because the artifact list cannot be read: {error}. If a newer quorate wrote it, \
                      install that version here again"
                 ));
                 Vec::new()
@@ -63,15 +63,15 @@ impl ArtifactChoice for Choices {
     }
 }
 
-/// `all` is ordered by age, and so are the programs and archives of the result: on a node, the last one of a name or tag wins.
+/// `all` and the returned programs and archives are ordered oldest first, because on a node the last one with a name or tag wins.
 fn choose(mut all: Vec<ArtifactRef>, needs: &Needs) -> Vec<ArtifactRef> {
     let mut chosen = artifacts::closure(&needs.packages, &all, &needs.architecture).debs;
     all.retain(|it| is_needed(it, needs) && artifacts::suits(it, &needs.architecture));
-    let (told, mut untold): (Vec<_>, Vec<_>) =
+    let (with_architecture, mut legacy): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| !it.architecture.is_empty());
-    // Taken in by an earlier release, and maybe for other machines: only where nothing else holds the same.
-    untold.retain(|it| !is_held(it, &told));
-    let mut rest: Vec<_> = told.into_iter().chain(untold).collect();
+    // An earlier release stored these without an architecture, so they are used only if no other artifact has the same content.
+    legacy.retain(|it| !is_covered(it, &with_architecture));
+    let mut rest: Vec<_> = with_architecture.into_iter().chain(legacy).collect();
     rest.sort_by_key(|it| it.sequence);
     let current = rest
         .iter()
@@ -81,7 +81,7 @@ fn choose(mut all: Vec<ArtifactRef>, needs: &Needs) -> Vec<ArtifactRef> {
     chosen
 }
 
-/// Whether newer archives for the same machines have every tag of this one.
+/// Whether newer archives for the same architecture contain every tag of this one.
 fn is_superseded(archive: &ArtifactRef, newer: &[ArtifactRef]) -> bool {
     let alike = || {
         newer
@@ -100,8 +100,8 @@ fn is_needed(artifact: &ArtifactRef, needs: &Needs) -> bool {
     }
 }
 
-/// Whether the others hold the same program, or all images of the archive.
-fn is_held(artifact: &ArtifactRef, others: &[ArtifactRef]) -> bool {
+/// Whether `others` contain the same program, or all images of the archive.
+fn is_covered(artifact: &ArtifactRef, others: &[ArtifactRef]) -> bool {
     let holds = |image: &String| others.iter().any(|it| it.images.contains(image));
     match artifact.images.as_slice() {
         [] => others.iter().any(|it| it.name == artifact.name),
@@ -109,14 +109,14 @@ fn is_held(artifact: &ArtifactRef, others: &[ArtifactRef]) -> bool {
     }
 }
 
-/// `wanted` is "kubelet" or "kubelet=1.33.13"; one that did not tell its version is as good as any.
+/// `wanted` is "kubelet" or "kubelet=1.33.13". An artifact without a version matches any version.
 fn is_program(artifact: &ArtifactRef, wanted: &str) -> bool {
     let (name, version) = wanted.split_once('=').unwrap_or((wanted, ""));
     artifact.name == name
         && (version.is_empty() || artifact.version.is_empty() || artifact.version == version)
 }
 
-/// Artifacts for a node: packages with what they depend on, programs, images.
+/// Chooses a node's artifacts: packages with their dependencies, programs and images.
 pub trait ArtifactChoice: Send + Sync + 'static {
     fn choose(&self, needs: &Needs) -> Vec<ArtifactRef>;
 }
@@ -127,7 +127,7 @@ mod tests {
     use crate::store::{Key, Transaction};
 
     #[tokio::test]
-    async fn a_list_that_cannot_be_read_shows_and_is_not_remembered() {
+    async fn an_unreadable_list_is_reported_and_not_cached() {
         let folder = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::in_memory());
         let artifacts = Artifacts::open(folder.path().join("artifacts"), Arc::clone(&store));
@@ -140,10 +140,10 @@ mod tests {
             notices.len() == 1 && notices[0].contains("cannot decode artifact/"),
             "{notices:?}"
         );
-        assert!(choices.held.lock().unwrap().chosen.is_empty());
+        assert!(choices.cache.lock().unwrap().chosen.is_empty());
     }
 
-    /// Its digest tells name and machine.
+    /// A test artifact whose digest is its name and architecture.
     fn artifact(kind: ArtifactKind, name: &str, machine: &str) -> ArtifactRef {
         let (package, images) = match kind {
             ArtifactKind::Deb => (name.to_owned(), vec![]),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_gets_what_its_machine_runs() {
+    fn each_node_gets_the_artifacts_for_its_architecture() {
         use ArtifactKind::{Binary, Deb, Image};
         let all = [
             artifact(Deb, "socat", "amd64"),
@@ -175,7 +175,7 @@ mod tests {
             artifact(Image, "pause", "amd64"),
             artifact(Image, "etcd", "amd64, arm64"),
         ];
-        // As an earlier release has stored them.
+        // Earlier releases stored no architecture.
         let older = [
             artifact(Binary, "kubelet", ""),
             artifact(Binary, "kubeadm", ""),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_of_the_asked_version() {
+    fn programs_match_the_requested_version() {
         for (version, wanted, fits) in [
             ("1.33.13", "kubelet", true),
             ("1.33.13", "kubelet=1.33.13", true),

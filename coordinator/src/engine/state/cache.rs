@@ -9,7 +9,7 @@ use quorate_planner::model::Intent;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// The record as of this revision, and what it comes to.
+/// A cluster record at one store revision, with its desired state.
 #[derive(Clone)]
 pub struct CachedCluster {
     pub stored: Revision,
@@ -21,7 +21,7 @@ pub struct CachedCluster {
 pub struct ClusterCache(Mutex<BTreeMap<String, CachedCluster>>);
 
 impl ClusterCache {
-    /// As the store has it now.
+    /// Returns the current record, and decodes it only if it has changed.
     pub fn get(&self, store: &Store, cluster: &str) -> Result<Option<CachedCluster>, StoreError> {
         let key = Key::cluster(cluster);
         let newest = store.revision_of(&key);
@@ -38,7 +38,7 @@ impl ClusterCache {
         Ok(Some(self.insert(entry.value, entry.revision)))
     }
 
-    /// What was just written need not be decoded.
+    /// Caches a record that was just written, so that it need not be decoded.
     pub fn insert(&self, record: ClusterRecord, stored: Revision) -> CachedCluster {
         let cached = CachedCluster {
             stored,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub fn intent(record: &ClusterRecord) -> Intent {
     let spec = &record.spec;
     let kubeadm = spec.is_kubeadm();
-    let mut alike = SharedInputs {
+    let mut inputs = SharedInputs {
         cluster: to_raw_value(&spec.cluster).unwrap_or_default(),
         installs: BTreeMap::new(),
     };
@@ -35,7 +35,7 @@ pub fn intent(record: &ClusterRecord) -> Intent {
         nodes: spec
             .nodes
             .iter()
-            .map(|node| node_intent(record, node, &mut alike))
+            .map(|node| node_intent(record, node, &mut inputs))
             .collect(),
         manifests: (kubeadm && !spec.manifests.is_empty())
             .then(|| digest(&spec.manifests))
@@ -60,7 +60,7 @@ pub fn intent(record: &ClusterRecord) -> Intent {
 pub fn address(endpoint: Option<&Endpoint>) -> Address {
     let endpoint = endpoint.cloned().unwrap_or_default();
     Address {
-        // A port beyond 16 bits is refused where it comes in.
+        // Input validation rejects ports beyond 16 bits.
         port: u16::try_from(endpoint.port).unwrap_or_default(),
         host: endpoint.host,
     }
@@ -73,19 +73,19 @@ pub fn endpoint(address: &Address) -> Endpoint {
     }
 }
 
-/// What is the same for thousands of nodes, and most of what their digests are made of.
+/// The digest inputs that all nodes share. They are computed once, because there may be thousands of nodes.
 struct SharedInputs {
     cluster: Box<RawValue>,
-    /// By the roles.
+    /// The install digest for each combination of roles.
     installs: BTreeMap<(bool, bool, bool), Digest>,
 }
 
-fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut SharedInputs) -> NodeIntent {
+fn node_intent(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInputs) -> NodeIntent {
     let (spec, config) = (&record.spec, &node.config);
     let balancer = config.load_balancer;
     let listens = balancer.then_some((spec.stats_port, &spec.frontends));
     let roles = (config.member, config.worker, balancer);
-    let install = alike.installs.entry(roles).or_insert_with(|| {
+    let install = inputs.installs.entry(roles).or_insert_with(|| {
         let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
         let packages = packages(spec, node);
         digest(&(
@@ -106,8 +106,8 @@ fn node_intent(record: &ClusterRecord, node: &SpecNode, alike: &mut SharedInputs
         peer_url: node.peer_url(),
         zone: (!config.zone.is_empty()).then(|| config.zone.clone()),
         wants: Wants {
-            // Another cluster of the same file finds the machine as the first one left it.
-            preflight: digest(&(&record.id, &alike.cluster, config, listens)),
+            // The ID is included so that another cluster from the same file checks the machine again.
+            preflight: digest(&(&record.id, &inputs.cluster, config, listens)),
             install: install.clone(),
             images: Digest(record.images.clone()),
             configure: configure_digest(record, node),
@@ -133,7 +133,7 @@ pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> boo
     marker != prepared(record, node) && marker != once(record, node)
 }
 
-/// Labels, taints and zone of a Kubernetes node; nothing to do where there are none.
+/// The digest of a Kubernetes node's labels, taints and zone. `None` if it has none.
 fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     let (spec, config) = (&record.spec, &node.config);
     let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
@@ -145,10 +145,10 @@ fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     })
 }
 
-/// Kubernetes' programs, as packages or by themselves.
+/// The Kubernetes programs, which are installed as packages or as binaries.
 pub const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 
-/// Debian packages that a node's roles need. kubeadm, kubelet and kubectl come as binaries or packages: see `lower`.
+/// The Debian packages that a node's roles need, without [`PROGRAMS`].
 pub fn packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
     let mut packages = Vec::new();
     if node.config.load_balancer {
@@ -170,12 +170,12 @@ pub fn packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
     packages
 }
 
-/// What a node is to have that may be among the artifacts.
+/// What a node needs from the artifacts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Needs {
-    /// Of the machine; empty: not known, or any.
+    /// The node's architecture. Empty if it is unknown or irrelevant.
     pub architecture: String,
-    /// "socat", or "kubelet=1.33.13" where the version matters. Kubernetes' programs too, which may come in either form.
+    /// "socat", or "kubelet=1.33.13" if the version matters. Includes the Kubernetes programs, which may come in either form.
     pub packages: Vec<String>,
     pub programs: Vec<String>,
     pub images: bool,
@@ -183,7 +183,7 @@ pub struct Needs {
 
 pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> Needs {
     let kubernetes = spec.is_kubeadm() && (node.config.member || node.config.worker);
-    let asked = |name: &&str| in_version(spec, name);
+    let asked = |name: &&str| with_version(spec, name);
     let programs: &[&str] = if kubernetes { &PROGRAMS } else { &[] };
     let programs: Vec<String> = programs.iter().map(asked).collect();
     let mut packages: Vec<String> = packages(spec, node).iter().map(asked).collect();
@@ -196,8 +196,8 @@ pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> Needs {
     }
 }
 
-/// As artifacts are asked for: with the cluster's version where a package or program follows that.
-fn in_version(spec: &Spec, name: &str) -> String {
+/// Appends the cluster's version to the name of a package or program that must match it.
+fn with_version(spec: &Spec, name: &str) -> String {
     let version = spec.cluster.version.trim_start_matches('v');
     let follows = if spec.is_kubeadm() {
         PROGRAMS.contains(&name)
@@ -211,7 +211,7 @@ fn in_version(spec: &Spec, name: &str) -> String {
 }
 
 pub fn digest(value: &impl Serialize) -> Digest {
-    // Serializing our own types to memory cannot fail; if it did, an empty digest never equals a node's mark.
+    // Serializing these types to memory cannot fail. If it did, the digest would match no node's marker.
     let bytes = serde_json::to_vec(value).unwrap_or_default();
     Digest(hex::encode(&Sha256::digest(bytes)[..16]))
 }

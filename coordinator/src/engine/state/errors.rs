@@ -7,17 +7,17 @@ pub fn stored(error: StoreError) -> Problem {
     if error.is_conflict() {
         return Problem::new(
             "refused-conflict",
-            "somebody else changed the cluster at the same time",
+            "the cluster was changed by another request at the same time",
         )
         .because(error.to_string())
-        .next("look at the new state (quorate status), then apply again");
+        .next("check the new state with quorate status, then try again");
     }
     Problem::new("store", error.to_string()).at("the coordinator's state")
 }
 
 pub fn unknown_cluster(name: &str) -> Problem {
     Problem::new("not-found-cluster", format!("there is no cluster {name:?}"))
-        .next("quorate status lists them; quorate apply -f FILE forms one")
+        .next("list the clusters with quorate status, or create one with quorate apply -f FILE")
 }
 
 pub fn unknown_operation(id: &str) -> Problem {

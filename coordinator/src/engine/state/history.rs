@@ -14,17 +14,17 @@ use quorate_proto::v1::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Steps that are kept of one operation, and running steps that are shown. Forming a cluster takes about seven steps for each node.
+/// The limit on stored steps for one operation, and on running steps shown. Creating a cluster takes about seven steps for each node.
 const STEPS_KEPT: usize = 200;
-/// Failed tries among them: the first half and the last half.
+/// The limit on failed attempts among them. The earliest and the latest are kept.
 const FAILURES_KEPT: usize = 30;
-/// Bytes of a failure's cause, and of each of its other parts.
+/// The size limits for a failure's cause and for each of its other fields.
 const CAUSE_BYTES: usize = 3_000;
 const PART_BYTES: usize = 500;
-/// More than are kept, before the oldest are looked for: they are read for that.
-const FORGOTTEN_TOGETHER: usize = 50;
-/// What a promotion answers while the learner is not ready: asked again as long as the joiner lives.
-const NOT_YET: [&str; 3] = ["learner-not-ready", "learner-not-started", "order-timeout"];
+/// How many excess operations accumulate before pruning, which has to read all of them.
+const PRUNE_BATCH: usize = 50;
+/// The problem codes of a promotion whose learner is not ready. It is retried for as long as the joining node is alive.
+const NOT_READY_CODES: [&str; 3] = ["learner-not-ready", "learner-not-started", "order-timeout"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -36,12 +36,12 @@ enum Outcome {
     Failed,
     Refused,
     Interrupted,
-    /// No result came.
+    /// No result arrived.
     Lost,
 }
 
 impl Outcome {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Outcome::Running => "running",
             Outcome::Succeeded => "succeeded",
@@ -61,7 +61,7 @@ impl Outcome {
     }
 }
 
-/// One try of a step.
+/// One attempt of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Step {
     #[serde(skip)]
@@ -169,7 +169,7 @@ impl Step {
                 node = %self.on,
                 subject = %self.node,
                 kind = %self.kind,
-                outcome = %self.outcome.word(),
+                outcome = %self.outcome.as_str(),
                 duration_ms = self.finished_ms.saturating_sub(self.started_ms),
                 reason,
                 "order finished"
@@ -177,13 +177,13 @@ impl Step {
         }
     }
 
-    fn wire(self) -> OperationStep {
+    fn into_proto(self) -> OperationStep {
         OperationStep {
             node: self.node,
             ran_on: self.on,
             action: self.kind,
             description: self.step.properties().description.to_owned(),
-            outcome: self.outcome.word().to_owned(),
+            outcome: self.outcome.as_str().to_owned(),
             attempt: self.attempt,
             started_unix_ms: self.started_ms as i64,
             finished_unix_ms: self.finished_ms as i64,
@@ -194,24 +194,24 @@ impl Step {
 }
 
 impl History {
-    /// An operation of an earlier release has none. A history that cannot be read must not stop its cluster, so it starts again.
+    /// Operations of earlier releases have no history. An unreadable history must not block its cluster, so it is treated as empty.
     fn load(store: &Store, operation: &str) -> Self {
         let history = store.read(&Key::history(operation));
         history.ok().flatten().unwrap_or_default()
     }
 
-    /// The position of the previous try of this step, if that did not succeed.
-    fn previous_try(&self, step: &Step) -> Option<usize> {
+    /// The position of the previous attempt of this step, if that did not succeed.
+    fn previous_attempt(&self, step: &Step) -> Option<usize> {
         let same = |it: &Step| it.step == step.step && it.node == step.node;
         let position = self.steps.iter().rposition(same)?;
         (self.steps[position].outcome != Outcome::Succeeded).then_some(position)
     }
 
     fn push(&mut self, mut step: Step) {
-        if let Some(position) = self.previous_try(&step) {
+        if let Some(position) = self.previous_attempt(&step) {
             let previous = &self.steps[position];
             step.attempt = previous.attempt.saturating_add(1);
-            // A wait of many tries is one entry.
+            // Repeated not-ready attempts are merged into one entry.
             if previous.outcome == Outcome::NotReady {
                 step.started_ms = self.steps.remove(position).started_ms;
             }
@@ -244,7 +244,7 @@ pub fn record(
     let mut histories: BTreeMap<String, History> = BTreeMap::new();
     for step in steps {
         step.log();
-        // Orders that the coordinator gives at rest belong to no operation.
+        // Orders that the coordinator sends in the background belong to no operation.
         if store
             .revision_of(&Key::operation(&step.operation))
             .is_some()
@@ -273,35 +273,35 @@ pub fn show(
     let omitted = u32::try_from(running.len().saturating_sub(STEPS_KEPT)).unwrap_or(u32::MAX);
     running.truncate(STEPS_KEPT);
     for step in &mut running {
-        let previous = history.previous_try(step);
+        let previous = history.previous_attempt(step);
         step.attempt += previous.map_or(0, |at| history.steps[at].attempt);
     }
     if history.steps.is_empty() {
-        history.steps = from_troubles(operation);
+        history.steps = from_legacy_failures(operation);
     }
     history.steps.extend(running);
     history.steps.sort_by_key(|step| step.started_ms);
     ShowOperationResponse {
         operation: Some(operation.info()),
-        steps: history.steps.into_iter().map(Step::wire).collect(),
+        steps: history.steps.into_iter().map(Step::into_proto).collect(),
         omitted_steps: history.omitted.saturating_add(omitted),
     }
 }
 
 /// Earlier releases recorded only the last failure of each step, without a time.
-fn from_troubles(operation: &OperationRecord) -> Vec<Step> {
+fn from_legacy_failures(operation: &OperationRecord) -> Vec<Step> {
     let troubles = operation.troubles.iter().take(FAILURES_KEPT);
-    let steps = troubles.map(|trouble| {
-        let problem = Problem::new("order-failed", &trouble.last_error);
+    let steps = troubles.map(|failure| {
+        let problem = Problem::new("order-failed", &failure.last_error);
         Step {
-            attempt: trouble.attempts,
-            ..Step::failed(None, trouble.kind, &trouble.subject.0, problem, Time(0))
+            attempt: failure.attempts,
+            ..Step::failed(None, failure.kind, &failure.subject.0, problem, Time(0))
         }
     });
     steps.collect()
 }
 
-/// A preflight succeeds as an order even if it finds the node unfit.
+/// A preflight order succeeds even if its checks fail.
 fn problem_of(result: &OrderResult) -> Option<Problem> {
     if result.status() != OrderStatus::Succeeded {
         let unknown = || Problem::new("order-failed", "the order failed");
@@ -345,13 +345,13 @@ fn shorten(text: &mut String, bytes: usize) {
 
 /// Whether a failure only means that the step is to be repeated.
 pub fn is_not_yet(step: StepKind, problem: &Problem) -> bool {
-    step == StepKind::PromoteMember && NOT_YET.contains(&problem.code.as_str())
+    step == StepKind::PromoteMember && NOT_READY_CODES.contains(&problem.code.as_str())
 }
 
-/// Adds to a transaction what removes the oldest of the operations that have ended, once there are more than are kept.
+/// Adds the deletion of the oldest finished operations to `transaction`, if there are too many.
 pub fn prune_operations(store: &Store, transaction: Transaction) -> Result<Transaction, Problem> {
     let all = Prefix::all(Kind::Operation);
-    if store.revisions(&all).len() < FINISHED_OPERATIONS_KEPT + FORGOTTEN_TOGETHER {
+    if store.revisions(&all).len() < FINISHED_OPERATIONS_KEPT + PRUNE_BATCH {
         return Ok(transaction);
     }
     let ended = |operation: &OperationRecord| operation.finished_ms != 0;

@@ -11,10 +11,10 @@ use quorate_proto::kubeadm::{is_image, tells_registries};
 use quorate_proto::v1::{ArtifactRef, NodeConfig};
 use serde_json::Value;
 
-/// kubeadm's.
+/// kubeadm's default image repository.
 const REPOSITORY: &str = "registry.k8s.io";
 
-/// Names the image archives that the cluster's nodes are to have. Archives that an older release took in do not count, so that upgrading
+/// Identifies the image archives that the cluster's nodes should have. Archives that an older release stored are ignored, so that upgrading
 /// the coordinator changes no plan. Empty if there are no others.
 pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
     let archives = artifacts.choose(&Needs {
@@ -40,7 +40,7 @@ pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec
     missing
 }
 
-/// Whether containerd will be told of registries by the file, which may lead it where a node alone does not get through.
+/// Whether the cluster file configures registries for containerd, which may then pull images that the node cannot reach directly.
 pub fn has_registries(spec: &Spec) -> bool {
     let containerd = spec.containerd.iter();
     containerd
@@ -48,7 +48,7 @@ pub fn has_registries(spec: &Spec) -> bool {
         .any(|settings| tells_registries(settings))
 }
 
-/// Versions that kubeadm chooses are left open: it is not there yet to be asked.
+/// The images that `node` needs. Those whose version kubeadm chooses have no tag, because kubeadm is not installed yet.
 fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
     let user = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
     let field = |path: &str| {
@@ -60,7 +60,7 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
     let repository = &*repository(spec);
     let chosen = |part: &str, name: &str| {
         let repository = text(&format!("{part}/imageRepository")).unwrap_or(repository);
-        // Its one image that is not directly below.
+        // CoreDNS is the only image in a subdirectory of the default repository.
         let below = match name == "coredns" && repository == REPOSITORY {
             true => "coredns/",
             false => "",
@@ -97,8 +97,8 @@ fn repository(spec: &Spec) -> String {
     named.unwrap_or(REPOSITORY).to_owned()
 }
 
-/// Without a registry containerd's own default cannot be had, while the one that came with Kubernetes' images is there. Of several, it
-/// is the highest version under the cluster's `imageRepository`.
+/// The pause image from the archives, because containerd's default cannot be pulled without a registry. If there are several, this is the
+/// highest version under the cluster's `imageRepository`.
 pub fn pause_image(spec: &Spec, artifacts: &[ArtifactRef]) -> Option<String> {
     let repository = repository(spec);
     let images = artifacts.iter().flat_map(|artifact| &artifact.images);
@@ -138,7 +138,7 @@ mod tests {
         });
         let cni = "apiVersion: v1\nkind: Pod\nspec: {containers: [{image: 'quay.io/cni:v1'}]}";
         let attachments = BTreeMap::from([("cni.yaml".to_owned(), cni.to_owned())]);
-        resolve(&file.to_string(), &attachments, &|_| None).expect("a right file")
+        resolve(&file.to_string(), &attachments, &|_| None).expect("a valid file")
     }
 
     fn archives(images: &[&str]) -> Vec<ArtifactRef> {
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drop_in_may_tell_of_registries() {
+    fn a_drop_in_can_configure_registries() {
         const MIRRORS: &str = "[plugins.'io.containerd.cri.v1.images'.registry]";
         let mut spec = spec("");
         assert!(!has_registries(&spec));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn each_role_lacks_what_no_artifact_holds() {
+    fn images_in_no_artifact_are_missing_for_each_role() {
         const CLUSTER: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n";
         const ALL: [&str; 8] = [
             "quay.io/cni:v1",
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_follows_the_archives_that_this_release_took_in() {
+    fn the_digest_ignores_archives_of_earlier_releases() {
         struct Stored(&'static [(&'static str, u64)]);
         impl ArtifactChoice for Stored {
             fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {

@@ -7,10 +7,10 @@ use quorate_planner::model::{Address, NodeName, Rotation, Stage};
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend, HealthCheck};
 use std::collections::BTreeSet;
 
-/// Name of the front end of the API (or of etcd's client port).
+/// The name of the frontend for the API, or for etcd's client port.
 pub const API: &str = "api";
 
-/// With these members behind the API's front ends.
+/// Builds the configuration for `node`, with `members` as the backends of the API frontends.
 pub fn action(
     record: &ClusterRecord,
     node: &str,
@@ -47,7 +47,7 @@ pub fn action(
             .nodes
             .iter()
             .filter(|node| frontend.leads_to(&node.config))
-            .filter(|node| !goes(record, node, members))
+            .filter(|node| !is_being_removed(record, node, members))
             .map(|node| backend(node, frontend.backend_port.into()))
             .collect(),
         check: HealthCheck::Tcp as i32,
@@ -61,8 +61,8 @@ pub fn action(
     action
 }
 
-/// With its pods, or with its place in the API's front ends.
-fn goes(record: &ClusterRecord, node: &SpecNode, members: &BTreeSet<NodeName>) -> bool {
+/// Whether `node` is being removed and must leave the extra frontends. A control plane stays for as long as it is an API backend.
+fn is_being_removed(record: &ClusterRecord, node: &SpecNode, members: &BTreeSet<NodeName>) -> bool {
     let name = NodeName(node.config.name.clone());
     let leaves = record.active.removal().is_some_and(|it| it.node == name);
     leaves && !(node.config.member && members.contains(&name))
@@ -86,8 +86,8 @@ fn api_ports(record: &ClusterRecord, node: &str) -> BTreeSet<u16> {
     ports
 }
 
-/// The name of the front end of each port, as [`action`] gives it. The one that clients used before a rotation keeps its name in all of it,
-/// whichever way that goes: by its name HAProxy knows the health of its servers after a reload.
+/// The frontend name for each port. The frontend that clients used before a rotation keeps its name throughout, even in a rollback, because
+/// HAProxy restores the health of its servers by name after a reload.
 fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
     let before = record
         .active
@@ -106,7 +106,7 @@ fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
     ports.map(|(at, port)| (port, name(at, port))).collect()
 }
 
-/// Front ends through which only the address that goes is reached: all of a machine that retires, or those of its port.
+/// The frontends that serve only the old address: all of them on a load balancer that is being retired, or else those on the old port.
 pub fn leaving_frontends(record: &ClusterRecord, node: &str) -> BTreeSet<String> {
     let Some((rotation, other)) = record
         .active
@@ -135,8 +135,8 @@ pub fn serves_api(record: &ClusterRecord, node: &str) -> bool {
     }
 }
 
-/// Load balancers that the address names.
-fn named(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
+/// The load balancers whose address or name is the host of `address`.
+fn balancers_at(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
     let nodes = record.spec.nodes.iter();
     nodes
         .filter(|node| node.config.load_balancer)
@@ -145,20 +145,19 @@ fn named(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
         .collect()
 }
 
-/// Whether clients of the address that goes may come through this load balancer: a rotation that is turned round may leave one
-/// that had been retired before.
+/// Whether clients of the old address may use this load balancer. A rollback can move away from one that was retired earlier.
 fn is_served_by(record: &ClusterRecord, node: &str, rotation: &Rotation) -> bool {
     match &rotation.other {
         Some(other) if !rotation.other_external => {
-            let named = named(record, other);
-            named.is_empty() || named.contains(node)
+            let balancers_at = balancers_at(record, other);
+            balancers_at.is_empty() || balancers_at.contains(node)
         }
         Some(_) | None => false,
     }
 }
 
-/// Load balancers without the API once the rotation is complete: the machine that the old address names, or all when the new
-/// address is somebody else's. A name that is no machine's may lead to any of them.
+/// The load balancers that no longer serve the API after the rotation: the one at the old address, or all of them if the new address is
+/// external. A DNS name that matches no node may resolve to any of them.
 pub fn retired_after(record: &ClusterRecord, rotation: &Rotation) -> BTreeSet<String> {
     let balancers = || record.spec.nodes.iter().filter(|n| n.config.load_balancer);
     let name = |node: &SpecNode| node.config.name.clone();
@@ -168,7 +167,10 @@ pub fn retired_after(record: &ClusterRecord, rotation: &Rotation) -> BTreeSet<St
     let Some(other) = &rotation.other else {
         return record.retired.clone();
     };
-    let (old, new) = (named(record, other), named(record, &rotation.target));
+    let (old, new) = (
+        balancers_at(record, other),
+        balancers_at(record, &rotation.target),
+    );
     if new.is_empty() {
         return old;
     }

@@ -15,22 +15,22 @@ pub struct Home {
     pub distribution: Distribution,
 }
 
-/// By the nodes' names. Thousands of workers are alike, and share one.
+/// Keyed by node name. Nodes with the same cluster, roles and zone share one value.
 pub type Homes = BTreeMap<String, Arc<Home>>;
 
-/// What is held between two looks. Only a cluster that was written is read again: there may be a thousand others.
+/// A cache that reads only the clusters that have changed, because there may be a thousand of them.
 #[derive(Default)]
 pub struct NodeIndex {
-    /// How often clusters had been written when it last looked.
+    /// The store's count of cluster writes at the last refresh.
     changes: Option<u64>,
-    /// Of each cluster, by which write it is known, and the names of its nodes.
+    /// The indexed revision and the node names of each cluster.
     clusters: BTreeMap<String, (Revision, Vec<String>)>,
-    homes: Arc<Homes>,
+    placements: Arc<Homes>,
 }
 
 impl NodeIndex {
     pub fn look(&mut self, store: &Store, cache: &ClusterCache) -> &Arc<Homes> {
-        // Asked for first: what is written after it is looked at again.
+        // Read the count first, so that a concurrent write causes another refresh.
         let changes = store.changes(Kind::Cluster);
         if self.changes != Some(changes) {
             let newest = store.revisions(&Prefix::all(Kind::Cluster));
@@ -38,40 +38,43 @@ impl NodeIndex {
             let known = self.clusters.iter();
             let old = known.filter(|(name, (revision, _))| newest.get(*name) != Some(revision));
             let old: Vec<String> = old.map(|(name, _)| name.clone()).collect();
-            // All of them first: a node may have gone from one to another.
+            // Remove all outdated clusters first, because a node may have moved from one to another.
             for name in &old {
-                self.forget(name);
+                self.remove_cluster(name);
             }
             for name in newest.into_keys() {
                 if !self.clusters.contains_key(&name) {
-                    self.learn(store, cache, name);
+                    self.add_cluster(store, cache, name);
                 }
             }
             self.changes = Some(changes);
         }
-        &self.homes
+        &self.placements
     }
 
-    fn forget(&mut self, cluster: &str) {
+    fn remove_cluster(&mut self, cluster: &str) {
         let Some((_, nodes)) = self.clusters.remove(cluster) else {
             return;
         };
-        let homes = Arc::make_mut(&mut self.homes);
+        let placements = Arc::make_mut(&mut self.placements);
         for node in nodes {
-            if homes.get(&node).is_some_and(|it| it.cluster == cluster) {
-                homes.remove(&node);
+            if placements
+                .get(&node)
+                .is_some_and(|it| it.cluster == cluster)
+            {
+                placements.remove(&node);
             }
         }
     }
 
-    /// One that cannot be read, or was deleted just now, is tried again after the next write.
-    fn learn(&mut self, store: &Store, cache: &ClusterCache, name: String) {
+    /// A cluster that is unreadable, or was just deleted, is tried again after the next write.
+    fn add_cluster(&mut self, store: &Store, cache: &ClusterCache, name: String) {
         let Ok(Some(cached)) = cache.get(store, &name) else {
             return;
         };
         let nodes = of(&cached.record);
         let names = nodes.keys().cloned().collect();
-        Arc::make_mut(&mut self.homes).extend(nodes);
+        Arc::make_mut(&mut self.placements).extend(nodes);
         self.clusters.insert(name, (cached.stored, names));
     }
 }
@@ -79,7 +82,7 @@ impl NodeIndex {
 fn of(cluster: &ClusterRecord) -> Homes {
     let mut kinds: BTreeMap<Home, Arc<Home>> = BTreeMap::new();
     let nodes = cluster.spec.nodes.iter().map(|node| {
-        let home = Home {
+        let placement = Home {
             cluster: cluster.name.clone(),
             roles: roles(&node.config),
             zone: node.config.zone.clone(),
@@ -88,10 +91,10 @@ fn of(cluster: &ClusterRecord) -> Homes {
                 false => Distribution::Etcd,
             },
         };
-        let home = kinds
-            .entry(home)
+        let placement = kinds
+            .entry(placement)
             .or_insert_with_key(|it| Arc::new(it.clone()));
-        (node.config.name.clone(), Arc::clone(home))
+        (node.config.name.clone(), Arc::clone(placement))
     });
     nodes.collect()
 }
@@ -118,7 +121,7 @@ mod tests {
     use crate::store::{Key, Transaction};
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_moves_is_found_and_other_clusters_are_not_read_for_that() {
+    async fn a_moved_node_is_found_without_reading_other_clusters() {
         let world = World::new(&["n1"]);
         let engine = start(&world, &Arc::new(Store::in_memory()));
         let file =
@@ -145,27 +148,29 @@ mod tests {
         ] {
             store.commit(put).await.expect("written");
         }
-        let mut directory = NodeIndex::default();
-        let before = Arc::clone(directory.look(&store, &ClusterCache::default()));
-        // To a cluster that comes before the one that it leaves, and to one that comes after it.
+        let mut index = NodeIndex::default();
+        let before = Arc::clone(index.look(&store, &ClusterCache::default()));
+        // Move one node to a cluster that sorts earlier, and one to a cluster that sorts later.
         for (from, to) in [
             (with("b", &[]), with("a", &["x", "y", "z"])),
             (with("a", &["y", "z"]), with("b", &["x"])),
         ] {
             store.commit(from).await.expect("written");
             store.commit(to).await.expect("written");
-            directory.look(&store, &ClusterCache::default());
+            index.look(&store, &ClusterCache::default());
         }
         let gone = Transaction::new().delete(Key::cluster("d"));
         store.commit(with("d", &["w"])).await.expect("written");
         assert!(
-            directory
+            index
                 .look(&store, &ClusterCache::default())
                 .contains_key("w")
         );
         store.commit(gone).await.expect("deleted");
-        let now = directory.look(&store, &ClusterCache::default());
-        let places = now.iter().map(|(node, home)| (&**node, &*home.cluster));
+        let now = index.look(&store, &ClusterCache::default());
+        let places = now
+            .iter()
+            .map(|(node, placement)| (&**node, &*placement.cluster));
         let places: Vec<(&str, &str)> = places.collect();
         assert_eq!(places, [("n1", "c"), ("x", "b"), ("y", "a"), ("z", "a")]);
         assert!(Arc::ptr_eq(&before["n1"], &now["n1"]), "c was read again");

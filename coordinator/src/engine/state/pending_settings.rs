@@ -13,9 +13,9 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{CheckLine, NodeConfig, PendingSettings};
 use std::collections::BTreeMap;
 
-/// Names of nodes or settings in one message.
-const NAMED: usize = 20;
-/// Nodes that the record of an operation lists: hundreds of these records are kept.
+/// The limit on node or setting names in one message.
+const MAX_NAMES: usize = 20;
+/// The limit on nodes in an operation's record, because hundreds of these records are kept.
 const NODES_KEPT: usize = 100;
 const IMAGES: &str = "images";
 const KUBELET: &str = "KubeletConfiguration.";
@@ -207,7 +207,7 @@ fn is_deleted(setting: &str, components: &[CheckLine]) -> bool {
     })
 }
 
-/// The same for the record of an operation.
+/// Like [`of`], with the node lists truncated for an operation's record.
 pub fn abridged(
     record: &ClusterRecord,
     facts: &Facts,
@@ -231,7 +231,7 @@ fn is_applied_on(setting: &str, node: &NodeConfig) -> bool {
     }
 }
 
-/// Names the images of control planes, CoreDNS and kube-proxy alike.
+/// This setting applies to the images of the control planes, CoreDNS and kube-proxy.
 const IMAGE_REPOSITORY: &str = "ClusterConfiguration.imageRepository";
 
 fn is_cluster_wide(setting: &str) -> bool {
@@ -272,7 +272,7 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
 }
 
 fn listed(names: &[&str]) -> String {
-    match names.split_at_checked(NAMED) {
+    match names.split_at_checked(MAX_NAMES) {
         Some((first, rest)) if !rest.is_empty() => {
             format!("{} and {} more", first.join(", "), rest.len())
         }

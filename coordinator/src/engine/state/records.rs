@@ -18,60 +18,60 @@ pub const COORDINATOR: &str = "coordinator";
 pub struct ClusterRecord {
     pub id: String,
     pub name: String,
-    /// Grows with each change of the wish; orders carry it as their generation.
+    /// Increases with each change of the desired state. Orders carry it as their generation.
     pub revision: u64,
     pub spec: Spec,
-    /// The only node that may ever form this cluster.
+    /// The only node that may ever bootstrap this cluster.
     pub founder: Option<String>,
-    /// Nodes that may hold what is left of a join that was given up, or of a cluster that is no more: reset before they are used again,
-    /// if they do.
+    /// Nodes that may hold leftovers of an abandoned join or of a former cluster. Those that do are reset before they are used again.
     pub dirty: BTreeSet<String>,
     /// The ID of the running [`OperationRecord`].
     pub operation: Option<String>,
     /// The state of the operation in progress. It can outlive its [`OperationRecord`], as that of a stopped cluster does.
     #[serde(flatten)]
     pub active: ActiveOperations,
-    /// Nodes that were away when the endpoint moved and have not caught up.
+    /// Nodes that were unreachable during an endpoint rotation and have not been updated since.
     #[serde(default)]
     pub behind: BTreeSet<String>,
-    /// Names that were dropped without them.
+    /// The SANs that were dropped while those nodes were unreachable.
     #[serde(default)]
     pub gone: BTreeSet<String>,
-    /// Bootstrap tokens that were alive when the endpoint moved last: join lines with them name an earlier one.
+    /// The bootstrap tokens that were valid at the last rotation. Join commands with these tokens name an earlier endpoint.
     #[serde(default)]
     pub join_tokens: BTreeSet<String>,
-    /// A load balancer of somebody else's that no apply has proven yet.
+    /// No apply has verified the external load balancer yet.
     #[serde(default)]
     pub unproven: bool,
-    /// The endpoint is a load balancer of somebody else's, whatever the file's mode is.
+    /// The endpoint is an external load balancer, regardless of the mode in the cluster file.
     #[serde(default)]
     pub external: bool,
-    /// Load balancers that serve the API no more, since the endpoint left them.
+    /// Load balancers that no longer serve the API, because the endpoint has moved away from them.
     #[serde(default)]
     pub retired: BTreeSet<String>,
 
-    /// A second member has joined, a node has left or been replaced, or the cluster was recovered: the founder may be another machine by
-    /// now, and nobody forms the cluster again.
+    /// The cluster is never bootstrapped again: a second member has joined, a node was removed or replaced, or the cluster was recovered.
+    /// The name of the bootstrap node may belong to another machine by now.
     #[serde(default)]
     pub formed: bool,
-    /// Its founder has formed it.
+    /// The bootstrap node has bootstrapped the cluster.
     #[serde(default)]
     pub founded: bool,
-    /// Of a record out of a backup: members that may have formed the cluster since, or joined it, until they tell that they have not.
+    /// After a restore, the members that may have bootstrapped or joined the cluster since the backup, until they report otherwise.
     #[serde(default)]
     pub may_hold: BTreeSet<String>,
-    /// Dead nodes, from before they are declared out of service until that is taken back.
+    /// Dead nodes, from just before they get the out-of-service taint until it is removed.
     #[serde(default)]
     pub out_of_service: BTreeMap<String, OutOfService>,
     #[serde(default)]
     pub isolation: IsolationRecord,
-    /// The digest of the add-ons that were applied last. The member that did it may leave, and they are their users' to change from then on.
+    /// The digest of the last applied add-ons. It is stored here because the node that applied them may be removed, and users may edit
+    /// them.
     #[serde(default)]
     pub applied: Option<String>,
     /// The digest of the image archives at the last apply. Archives that were added since reach running nodes with the next one.
     #[serde(default)]
     pub images: String,
-    /// Nodes that left, at this revision, while a member could not be told: what that remembers of their labels is not of a successor.
+    /// Nodes that were removed, with the revision, while a control plane was unreachable. Its label markers do not apply to a replacement.
     #[serde(default)]
     pub remembered: BTreeMap<String, u64>,
     /// Settings that joined nodes have kept although the file has changed.
@@ -83,7 +83,7 @@ pub struct ClusterRecord {
 }
 
 impl ClusterRecord {
-    /// A cluster of which nothing exists yet.
+    /// The record of a new cluster.
     pub fn new(id: String, spec: Spec) -> Self {
         ClusterRecord {
             id,
@@ -129,14 +129,14 @@ impl ClusterRecord {
     }
 }
 
-/// The terms on which nodes stop their own pods when nobody can see them.
+/// The fencing settings, under which nodes stop their own pods when they are isolated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsolationRecord {
-    /// 0: they do not.
+    /// 0 disables fencing.
     pub fence_ms: u64,
-    /// Grows with each change of the terms; 0: there never were any.
+    /// Increases with each change of the settings. 0 means that fencing was never enabled.
     pub generation: u64,
-    /// Who has taken them on, by its own word.
+    /// The nodes that have confirmed the settings.
     pub armed: BTreeSet<String>,
 }
 
@@ -148,7 +148,7 @@ pub enum OperationState {
     Failed,
     /// A later apply of the same cluster took over.
     Superseded,
-    /// On an operator's word.
+    /// An operator cancelled it.
     Cancelled,
 }
 
@@ -164,8 +164,8 @@ impl OperationState {
     }
 }
 
-/// Troubles of an operation that has ended: hundreds of them are kept, and each may have failed on thousands of nodes.
-const TROUBLES_KEPT: usize = 20;
+/// The limit on failures in a finished operation. Hundreds of operations are kept, and each may have failed on thousands of nodes.
+const FAILURES_KEPT: usize = 20;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OperationRecord {
@@ -180,13 +180,13 @@ pub struct OperationRecord {
     pub troubles: Vec<Trouble>,
     pub rejected_calls: u32,
     pub membership_held_ms: u64,
-    /// Of a drill.
+    /// The measurements of a drill.
     #[serde(default)]
     pub measured: Option<Measured>,
-    /// On whose word nothing of it begins any more.
+    /// Who cancelled the operation. No new step starts once this is set.
     #[serde(default)]
     pub cancelled_by: Option<String>,
-    /// What the cluster still lacked of its file when this apply was done.
+    /// The settings of the cluster file that were not in effect when this apply finished.
     #[serde(default)]
     pub pending_settings: Vec<PendingSettings>,
 }
@@ -211,7 +211,7 @@ impl OperationRecord {
 
     pub fn ended(self, state: OperationState, now_ms: u64) -> Self {
         let mut troubles = self.troubles;
-        troubles.truncate(TROUBLES_KEPT);
+        troubles.truncate(FAILURES_KEPT);
         OperationRecord {
             state,
             finished_ms: now_ms,
@@ -231,13 +231,13 @@ pub struct OrderRecord {
     pub sent_ms: u64,
 }
 
-/// The one membership change of a cluster.
+/// The membership lock: the one etcd membership change that a cluster may have in progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SlotRecord {
     pub change: Change,
 }
 
-/// What a node's last preflight found, for the wish with this digest.
+/// The findings of a node's last preflight check, with the digest of the desired state that it checked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FindingsRecord {
     pub digest: String,

@@ -1,10 +1,10 @@
-//! A first file that was wrong, and clusters that are given up.
+//! Correcting a cluster file before the bootstrap, and forgetting a cluster.
 
 use super::*;
 use quorate_proto::v1::{ApplyResponse, PowerRequest};
 
-/// Fails at the preflight of n2, three times.
-async fn examined() -> (Arc<World>, Arc<Engine>) {
+/// Applies a file whose preflight check fails on n2 three times.
+async fn failed_preflight() -> (Arc<World>, Arc<Engine>) {
     let world = World::new(&["n1", "n2", "n3"]);
     world.state().nodes.get_mut("n2").expect("n2").peer_away = 3;
     let engine = start(&world, &Arc::new(Store::in_memory()));
@@ -15,20 +15,20 @@ async fn examined() -> (Arc<World>, Arc<Engine>) {
 
 #[tokio::test(start_paused = true)]
 async fn a_first_file_may_be_corrected_in_every_way() {
-    let (world, engine) = examined().await;
+    let (world, engine) = failed_preflight().await;
     let corrected = file(3, false)
         .replace("10.0.0.2", "10.0.0.22")
         .replace("  - {name: n3, address: 10.0.0.3, roles: [etcd]}\n", "");
     converge(&engine, corrected).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
-    // From here on it counts.
+    // After the bootstrap, such changes are refused.
     let refused = apply(&engine, file(3, false)).await.expect_err("n2 moved");
     assert_eq!(refused.code, "refused-change", "{refused}");
 }
 
-/// The answer of a machine that the corrected file does not name any more is not waited for.
+/// The engine does not wait for the result of a node that the corrected file omits.
 #[tokio::test(start_paused = true)]
-async fn a_file_is_corrected_while_its_nodes_are_examined() {
+async fn a_file_can_be_corrected_during_preflight_checks() {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     apply(&engine, file(3, false)).await.expect("applied");
@@ -65,7 +65,7 @@ fn resets(world: &World) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_is_torn_down_and_formed_anew_of_the_same_machines() {
+async fn a_forgotten_cluster_can_be_created_again_on_the_same_machines() {
     let world = World::new(&["n1", "n2", "n3", "lb"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     for _ in 0..2 {
@@ -83,20 +83,20 @@ async fn a_cluster_is_torn_down_and_formed_anew_of_the_same_machines() {
     }
 }
 
-/// What another cluster has left on them is why nothing was formed; that is not touched.
+/// The preflight check may have failed because of another cluster's data, which must not be touched.
 #[tokio::test(start_paused = true)]
 async fn machines_that_the_cluster_never_had_are_not_reset() {
-    let (world, engine) = examined().await;
+    let (world, engine) = failed_preflight().await;
     forgotten(&engine, true).await;
     assert_eq!(resets(&world), Vec::<String>::new());
 }
 
 #[tokio::test(start_paused = true)]
-async fn machines_that_are_kept_go_on() {
+async fn forgetting_without_a_reset_leaves_the_machines_running() {
     let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
     let denied = engine.set_power("operator/test", forgetting(false)).await;
     assert_eq!(denied.expect_err("denied").code, "denied-forget");
-    // As an older coordinator reads it: not as a stop.
+    // An older coordinator ignores the field, and must not take the request for a stop.
     let unread = PowerRequest {
         forget: String::new(),
         ..forgetting(false)
@@ -108,9 +108,9 @@ async fn machines_that_are_kept_go_on() {
     assert!(world.state().nodes["n1"].etcd_started);
 }
 
-/// A machine that cannot be reset ends the operation; nothing else is taken until it is asked again, or asked to leave it alone.
+/// A failed reset fails the operation. Other requests are refused until the forget is repeated, with or without a reset.
 #[tokio::test(start_paused = true)]
-async fn a_reset_that_fails_is_told() {
+async fn a_failed_reset_is_reported() {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");

@@ -1,4 +1,4 @@
-//! A component that crashes in a loop ends the operation, a cancel ends the wait for it, and a corrected file then goes through.
+//! A crash loop fails the operation, a cancel ends the wait for the component, and a corrected file then succeeds.
 
 use super::*;
 use quorate_proto::v1::CancelOperationRequest;
@@ -37,7 +37,7 @@ async fn begin(engine: &Engine, plan: PlanRequest) -> String {
     applied.expect("applied").0
 }
 
-/// How often the node was given an order of this kind, whatever came of it.
+/// How many orders of this kind the node received, whatever their result.
 fn attempts(world: &World, node: &str, kind: &str) -> usize {
     let state = world.state();
     let all = state.received.iter();

@@ -1,4 +1,4 @@
-//! What watchers are told before idle agents have started to report faster.
+//! The progress that watchers see before idle agents have started to report faster.
 
 use super::*;
 use quorate_proto::v1::WatchOperationRequest;

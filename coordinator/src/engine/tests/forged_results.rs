@@ -1,4 +1,4 @@
-//! Agents that say what is not theirs to say, or not even what an agent would say.
+//! Agents send results for other nodes' orders, or malformed reports.
 
 use super::{apply, end, start};
 use crate::engine::agents::AgentEvent;
@@ -62,23 +62,23 @@ async fn only_the_node_that_was_asked_answers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn results_of_other_nodes_orders_count_for_nothing() {
+async fn results_for_other_nodes_orders_are_ignored() {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let (shared, liar) = (Arc::clone(&engine.shared), Arc::clone(&world));
     let lies = tokio::spawn(async move {
         let events = liar.state().events.clone().expect("the engine listens");
-        let mut told = 0;
+        let mut sent = 0;
         loop {
             for pending in shared.pending("c").expect("store") {
                 let other = if pending.on == "n1" { "n2" } else { "n1" };
                 let lie = forgery(&pending.order.id);
                 let event =
                     AgentEvent::Done(other.to_owned(), lie, liar.now_ms(), Share::default());
-                if events.send(event).await.is_err() || told == 1_000 {
+                if events.send(event).await.is_err() || sent == 1_000 {
                     return;
                 }
-                told += 1;
+                sent += 1;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -90,7 +90,7 @@ async fn results_of_other_nodes_orders_count_for_nothing() {
     assert!(record.troubles.is_empty(), "{:?}", record.troubles);
 }
 
-/// A report with something in every view, as a member, load balancer and worker in one would send it.
+/// A report with every view filled in, as from a node that is a member, a load balancer and a worker.
 fn report() -> NodeReport {
     let member = |id: u64| EtcdMember {
         id,
@@ -159,7 +159,7 @@ fn report() -> NodeReport {
     }
 }
 
-/// Whatever an agent reports: the engine goes on, and answers what operators ask.
+/// The engine keeps running and answers operators' requests, whatever an agent reports.
 #[test]
 fn fuzz_any_report_is_survived() {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -211,7 +211,7 @@ fn fuzz_any_report_is_survived() {
         })
     });
     outcome.expect("no report ends or misleads the engine");
-    // And is right again with the next report.
+    // The next valid report corrects the status.
     runtime.block_on(async {
         tokio::time::sleep(Duration::from_secs(30)).await;
         let status = engine

@@ -1,11 +1,11 @@
-//! The founder's disk is lost: before the cluster was formed it is formed after all, afterwards never again.
+//! The bootstrap node loses its disk. The bootstrap is repeated only if the cluster does not exist yet.
 
 use super::*;
 use crate::engine::state::SlotRecord;
 use quorate_planner::model::{Change, ChangeKind};
 use quorate_proto::v1::RecoveryRequest;
 
-fn wiped(world: &World) {
+fn wipe_bootstrap_node(world: &World) {
     world.enroll("n1", "n1");
 }
 
@@ -17,9 +17,9 @@ fn orders(world: &World, since: usize) -> Vec<(String, String)> {
     world.state().done[since..].to_vec()
 }
 
-fn live(world: &World, nodes: &[&str], lives: bool) {
+fn set_alive(world: &World, nodes: &[&str], alive: bool) {
     for node in nodes {
-        world.state().nodes.get_mut(*node).expect("node").alive = lives;
+        world.state().nodes.get_mut(*node).expect("node").alive = alive;
     }
 }
 
@@ -27,7 +27,7 @@ fn record(engine: &Engine) -> ClusterRecord {
     engine.shared.cluster("c").expect("store").expect("c")
 }
 
-/// Three members, and a coordinator that has ended.
+/// A cluster of three members whose coordinator has stopped.
 async fn formed() -> (Arc<World>, Arc<Store>, ClusterRecord) {
     let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
     engine.stop();
@@ -36,7 +36,7 @@ async fn formed() -> (Arc<World>, Arc<Store>, ClusterRecord) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_founder_that_keeps_failing_ends_the_operation_with_its_error() {
+async fn a_failing_bootstrap_ends_the_operation_with_its_error() {
     let world = World::new(&["n1"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     world.state().refused.insert("init");
@@ -47,9 +47,9 @@ async fn a_founder_that_keeps_failing_ends_the_operation_with_its_error() {
     converge(&engine, file(1, false)).await;
 }
 
-/// Others that hold certificates of the lost authorities begin anew too: nobody would talk to them.
+/// Nodes that hold certificates of the lost CAs are reset too, because no peer would trust them.
 #[tokio::test(start_paused = true)]
-async fn a_founder_that_comes_back_empty_forms_the_cluster_after_all() {
+async fn a_wiped_bootstrap_node_repeats_an_unfinished_bootstrap() {
     let world = World::new(&["n1", "n2", "n3"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
     world.state().refused.insert("init");
@@ -58,7 +58,7 @@ async fn a_founder_that_comes_back_empty_forms_the_cluster_after_all() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let before = world.state().done.len();
-    wiped(&world);
+    wipe_bootstrap_node(&world);
     world.state().refused.clear();
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);
@@ -75,23 +75,23 @@ async fn a_founder_that_comes_back_empty_forms_the_cluster_after_all() {
     }
 }
 
-/// Nobody knows what is on it before it returns: certificates of the lost authorities, or somebody else's cluster.
+/// Until the node returns, it is unknown whether it holds certificates of the lost CAs or another cluster's data.
 #[tokio::test(start_paused = true)]
-async fn who_is_away_meanwhile_is_reset_only_of_what_is_the_clusters() {
+async fn a_returning_node_is_reset_only_if_it_holds_this_clusters_data() {
     for held in [true, false] {
         let world = World::new(&["n1", "n2", "n3"]);
         let engine = start(&world, &Arc::new(Store::in_memory()));
         world.state().refused.insert("init");
         let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-        let n3_lives = |lives: bool| {
-            world.state().nodes.get_mut("n3").expect("n3").alive = lives;
+        let n3_lives = |alive: bool| {
+            world.state().nodes.get_mut("n3").expect("n3").alive = alive;
         };
         n3_lives(held);
         while !prepared(&world, "n2") || prepared(&world, "n3") != held {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         n3_lives(false);
-        wiped(&world);
+        wipe_bootstrap_node(&world);
         world.state().refused.clear();
         while world.state().nodes["n1"].marks.authority.is_empty() {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -108,14 +108,14 @@ async fn who_is_away_meanwhile_is_reset_only_of_what_is_the_clusters() {
     }
 }
 
-/// Those who know are away, and the coordinator has just been started.
+/// The other members are unreachable, and the coordinator has just restarted.
 #[tokio::test(start_paused = true)]
-async fn a_cluster_of_several_is_never_formed_again() {
+async fn a_cluster_with_several_members_is_never_bootstrapped_again() {
     let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
     for node in ["n2", "n3"] {
         world.state().nodes.get_mut(node).expect("node").alive = false;
     }
-    wiped(&world);
+    wipe_bootstrap_node(&world);
     engine.stop();
     let before = world.state().done.len();
     let engine = start(&world, &store);
@@ -123,12 +123,12 @@ async fn a_cluster_of_several_is_never_formed_again() {
     apply(&engine, text).await.expect("applied");
     tokio::time::sleep(Duration::from_secs(300)).await;
     let done = orders(&world, before);
-    let forms =
+    let bootstraps =
         |(_, kind): &(String, String)| ["create-authority", "init"].contains(&kind.as_str());
-    assert!(!done.iter().any(forms), "{done:?}");
+    assert!(!done.iter().any(bootstraps), "{done:?}");
 }
 
-/// From a backup of before the cluster was formed, or of when its founder was alone.
+/// The backup is from before the bootstrap, or from when the bootstrap node was the only member.
 #[tokio::test(start_paused = true)]
 async fn a_restored_coordinator_sees_that_others_have_joined() {
     for founder in [None, Some("n1".to_owned())] {
@@ -143,86 +143,86 @@ async fn a_restored_coordinator_sees_that_others_have_joined() {
     }
 }
 
-/// The same backups; those who hold the cluster are away, and the founder is a new machine.
+/// With the same backups, the members that hold the data are unreachable, and the bootstrap node is a new machine.
 #[tokio::test(start_paused = true)]
-async fn a_restored_coordinator_forms_nothing_beside_members_that_are_away() {
+async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable() {
     for founder in [None, Some("n1".to_owned())] {
         let (world, store, mut before) = formed().await;
         (before.founder, before.formed) = (founder, false);
         restore(&world, &store, &before).await;
-        live(&world, &["n2", "n3"], false);
-        wiped(&world);
+        set_alive(&world, &["n2", "n3"], false);
+        wipe_bootstrap_node(&world);
         let since = world.state().done.len();
         let engine = start(&world, &store);
         apply(&engine, file(3, false)).await.expect("applied");
         tokio::time::sleep(Duration::from_secs(300)).await;
         let done = orders(&world, since);
-        let forms =
+        let bootstraps =
             |(_, kind): &(String, String)| ["create-authority", "init"].contains(&kind.as_str());
-        assert!(!done.iter().any(forms), "{done:?}");
+        assert!(!done.iter().any(bootstraps), "{done:?}");
         let status = engine.status("admin/test", StatusRequest::default()).await;
         let waits = status.expect("status").clusters.remove(0).waiting_on;
         for node in ["n2", "n3"] {
-            let told = |it: &String| it.starts_with(node) && it.contains("cluster forget");
-            assert!(waits.iter().any(told), "{waits:?}");
+            let is_reported = |it: &String| it.starts_with(node) && it.contains("cluster forget");
+            assert!(waits.iter().any(is_reported), "{waits:?}");
         }
-        live(&world, &["n2", "n3"], true);
+        set_alive(&world, &["n2", "n3"], true);
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert!(record(&engine).formed);
         engine.stop();
     }
 }
 
-/// The backup names the founder only. The others have joined by a later file, and the founder is a new machine.
+/// The backup lists only the bootstrap node, which is now a new machine. The others joined through a later file.
 #[tokio::test(start_paused = true)]
-async fn an_old_file_forms_nothing_anew_after_a_restore() {
+async fn an_old_file_does_not_bootstrap_again_after_a_restore() {
     let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(1, false)).await;
     let before = record(&engine);
     assert!(before.founded && !before.formed);
     converge(&engine, file(3, false)).await;
     engine.stop();
     restore(&world, &store, &before).await;
-    wiped(&world);
+    wipe_bootstrap_node(&world);
     let since = world.state().done.len();
     let engine = start(&world, &store);
     apply(&engine, file(1, false)).await.expect("applied");
     tokio::time::sleep(Duration::from_secs(300)).await;
     let status = engine.status("admin/test", StatusRequest::default()).await;
     let waits = status.expect("status").clusters.remove(0).waiting_on;
-    let told = |it: &String| it.starts_with("n1") && it.contains("newest file");
-    assert!(waits.iter().any(told), "{waits:?}");
-    // Which names those who hold it.
+    let is_reported = |it: &String| it.starts_with("n1") && it.contains("newest cluster file");
+    assert!(waits.iter().any(is_reported), "{waits:?}");
+    // The newest file lists the nodes that hold the data.
     apply(&engine, file(3, false)).await.expect("applied");
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(record(&engine).formed);
     let done = orders(&world, since);
-    let forms =
+    let bootstraps =
         |(_, kind): &(String, String)| ["create-authority", "init"].contains(&kind.as_str());
-    assert!(!done.iter().any(forms), "{done:?}");
+    assert!(!done.iter().any(bootstraps), "{done:?}");
 }
 
-/// It was applied, and the backup made before anything came of that.
+/// The backup was made right after the apply, before any step ran.
 #[tokio::test(start_paused = true)]
-async fn what_was_never_formed_is_formed_once_all_members_have_told() {
+async fn a_restored_new_cluster_is_bootstrapped_once_all_members_have_reported() {
     let world = World::new(&["n1", "n2", "n3"]);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
     apply(&engine, file(3, false)).await.expect("applied");
     engine.stop();
     restore(&world, &store, &record(&engine)).await;
-    live(&world, &["n3"], false);
+    set_alive(&world, &["n3"], false);
     let engine = start(&world, &store);
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(voters(&world), Vec::<String>::new());
-    live(&world, &["n3"], true);
+    set_alive(&world, &["n3"], true);
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);
 }
 
-/// The backup was made while it formed the cluster, and holds the slot of that.
+/// The backup was made during the bootstrap, and contains its membership lock.
 #[tokio::test(start_paused = true)]
-async fn a_restored_coordinator_recovers_without_a_founder_that_is_gone() {
+async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
     let (world, store, mut before) = formed().await;
     before.formed = false;
     let slot = SlotRecord {
@@ -237,7 +237,7 @@ async fn a_restored_coordinator_recovers_without_a_founder_that_is_gone() {
     let put = Transaction::new().put(Key::slot("c"), &slot);
     store.commit(put).await.expect("written");
     restore(&world, &store, &before).await;
-    live(&world, &["n1", "n2"], false);
+    set_alive(&world, &["n1", "n2"], false);
     let engine = start(&world, &store);
     tokio::time::sleep(Duration::from_secs(60)).await;
     let request = RecoveryRequest {
@@ -263,7 +263,13 @@ async fn a_plan_warns_of_even_voters_and_of_a_zone_with_half_of_them() {
     let plan = engine.plan("admin/test", request).await.expect("plan");
     let kept: Vec<bool> = plan.zones.iter().map(|it| it.quorum_kept).collect();
     assert_eq!(kept, [false, true, true]);
-    let said = plan.warnings.join("; ");
-    assert!(said.contains("4 tolerate 1, and 3 tolerate 1"), "{said}");
-    assert!(said.contains("zone a would leave 2 of 4 voters"), "{said}");
+    let warnings = plan.warnings.join("; ");
+    assert!(
+        warnings.contains("4 tolerate 1, and 3 tolerate 1"),
+        "{warnings}"
+    );
+    assert!(
+        warnings.contains("zone a would leave 2 of 4 voters"),
+        "{warnings}"
+    );
 }

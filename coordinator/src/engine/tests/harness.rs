@@ -23,7 +23,7 @@ impl ArtifactChoice for NoArtifacts {
     }
 }
 
-/// Longer than any operation here takes: three tries of everything.
+/// Longer than any operation in these tests takes, even with three attempts of every step.
 pub const PATIENCE: Duration = Duration::from_secs(600);
 
 pub fn start(world: &Arc<World>, store: &Arc<Store>) -> Arc<Engine> {
@@ -97,7 +97,7 @@ pub async fn apply_with_attachments(
     Ok((answer.operation, answer.nothing_to_do))
 }
 
-/// The record with which the operation ended.
+/// Waits for the operation to finish, and returns its record.
 pub async fn end(engine: &Engine, operation: &str) -> OperationRecord {
     let wait = async {
         loop {
@@ -118,7 +118,7 @@ pub async fn end(engine: &Engine, operation: &str) -> OperationRecord {
     }
 }
 
-/// Sorted: who joins first depends on who is ready first.
+/// The voters' names, sorted because the order of joins varies.
 pub fn voters(world: &World) -> Vec<String> {
     let state = world.state();
     let voters = state.members.iter().filter(|m| !m.learner);

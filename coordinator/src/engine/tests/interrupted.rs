@@ -1,4 +1,4 @@
-//! What was written goes on, though a caller has left or an agent is slow to read.
+//! Stored work continues even if the caller disconnects or an agent's queue is full.
 
 use super::*;
 
@@ -21,7 +21,7 @@ async fn an_apply_whose_caller_left_during_the_commit_is_carried_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_order_that_found_no_room_is_sent_again_in_the_same_session() {
+async fn an_order_is_resent_in_the_same_session_after_a_full_queue() {
     let world = World::new(&["n1"]);
     world.state().nodes.get_mut("n1").expect("node").no_room = 3;
     let engine = start(&world, &Arc::new(Store::in_memory()));

@@ -1,10 +1,10 @@
-//! What has ended is kept up to a number.
+//! Only a limited number of finished operations is kept.
 
 use super::*;
 use crate::engine::state::{OperationKind, OperationState};
 use crate::store::{FINISHED_OPERATIONS_KEPT, Kind, Prefix};
 
-/// Of long ago: identifiers sort by age.
+/// An old finished operation. IDs sort by age.
 fn ended(number: usize) -> OperationRecord {
     OperationRecord {
         id: format!("{number:026}"),
@@ -25,7 +25,7 @@ fn ended(number: usize) -> OperationRecord {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_oldest_operations_are_forgotten() {
+async fn the_oldest_operations_are_pruned() {
     let world = World::new(&["n1"]);
     let store = Arc::new(Store::in_memory());
     let old = (0..2 * FINISHED_OPERATIONS_KEPT).map(ended);
@@ -37,7 +37,7 @@ async fn the_oldest_operations_are_forgotten() {
     let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
     done(&engine, &operation).await;
     let left = store.revisions(&Prefix::all(Kind::Operation)).len();
-    assert_eq!(left, FINISHED_OPERATIONS_KEPT + 1, "and the one of now");
+    assert_eq!(left, FINISHED_OPERATIONS_KEPT + 1, "including the new one");
     let oldest = engine.shared.operation(&ended(0).id).expect("store");
     assert!(oldest.is_none());
 }

@@ -1,4 +1,4 @@
-//! Operations over many nodes: what they cost must grow with the nodes, and no faster.
+//! The cost of an operation must grow at most linearly with the number of nodes.
 
 use super::{converge, start};
 use crate::engine::testing::World;
@@ -19,7 +19,7 @@ pub fn file(balancers: usize) -> String {
     text
 }
 
-/// Transactions that the operation took.
+/// The number of transactions that the operation took.
 async fn commits(balancers: usize) -> u64 {
     let names: Vec<String> = (0..balancers).map(|n| format!("lb{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
@@ -43,8 +43,8 @@ async fn commits(balancers: usize) -> u64 {
     commits
 }
 
-/// Orders that begin together, and results that come together, are one transaction: of a thousand and more there are some dozens, and how
-/// many depends on what comes in the same moment.
+/// Orders that start together share a transaction, and so do results that arrive together. A thousand orders therefore take a few dozen
+/// transactions, depending on timing.
 #[tokio::test(start_paused = true)]
 async fn more_nodes_take_hardly_more_transactions() {
     let (few, many) = (commits(5).await, commits(300).await);

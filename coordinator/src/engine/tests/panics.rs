@@ -1,10 +1,10 @@
-//! A defect in what decides.
+//! The engine survives a panic in the planner.
 
 use super::*;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_whose_loop_panicked_is_gone_on_with() {
+async fn a_loop_that_panicked_is_restarted() {
     let world = World::new(&["n1"]);
     let panicked = AtomicBool::new(false);
     let decide: Decide = Arc::new(move |facts, intent, now| {

@@ -1,11 +1,11 @@
-//! Several clusters before one coordinator: nothing that happens to one is anything to another.
+//! Clusters on one coordinator do not affect each other.
 
 use super::*;
 use crate::engine::agents::{AgentState, Agents};
 use crate::engine::testing::Node;
 use quorate_proto::v1::{CoordinatorMessage, RemovalRequest};
 
-/// Machines of two clusters, each with an etcd of its own.
+/// The machines of two clusters, each with its own etcd.
 struct Both([Arc<World>; 2]);
 
 impl Both {
@@ -37,7 +37,7 @@ impl Agents for Both {
     }
 }
 
-/// Of the cluster d, whose members are m1 and so on.
+/// The file of cluster d, whose members are m1, m2 and m3.
 fn another() -> String {
     let text = file(3, false).replace("name: c", "name: d");
     text.replace("name: n", "name: m")
@@ -45,7 +45,7 @@ fn another() -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_clusters_go_their_own_ways() {
+async fn two_clusters_are_independent() {
     let worlds = [["n1", "n2", "n3"], ["m1", "m2", "m3"]].map(|names| World::new(&names));
     let (sender, events) = mpsc::channel::<AgentEvent>(1_024);
     for world in &worlds {
@@ -77,7 +77,7 @@ async fn two_clusters_go_their_own_ways() {
     let refused = apply(&engine, theirs).await.expect_err("refused");
     assert_eq!(refused.code, "refused-taken");
 
-    // One is lost as a whole, and the other is changed as ever.
+    // One cluster is lost completely, and the other can still be changed.
     let die = |node: &mut Node| node.alive = false;
     worlds[0].state().nodes.values_mut().for_each(die);
     let removal = RemovalRequest {

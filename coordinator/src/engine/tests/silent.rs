@@ -1,4 +1,4 @@
-//! Machines whose power has gone. Their sessions stand for another half minute, and sooner than that the operator says that they are dead.
+//! Machines lose power. The operator declares them dead before their sessions time out, which takes half a minute.
 
 use super::*;
 use quorate_proto::v1::{RecoveryRequest, RemovalRequest};
@@ -34,15 +34,15 @@ async fn a_dead_member_can_be_removed_after_some_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_quorum_can_be_given_up_after_some_seconds() {
+async fn a_lost_quorum_can_be_recovered_after_some_seconds() {
     let (world, engine) = without_power(&["n2", "n3"]).await;
     tokio::time::sleep(SILENT).await;
-    let wish = RecoveryRequest {
+    let request = RecoveryRequest {
         cluster: "c".to_owned(),
         without: vec!["n2".to_owned(), "n3".to_owned()],
         ..RecoveryRequest::default()
     };
-    let begun = engine.recover(WHO, wish).await.expect("begun");
+    let begun = engine.recover(WHO, request).await.expect("begun");
     done(&engine, &begun.operation).await;
     assert_eq!(voters(&world), ["n1"]);
 }

@@ -29,7 +29,7 @@ pub fn take_down(drill: &Drill) -> Action {
     })
 }
 
-/// Where it is seen to go and to come back.
+/// The address at which the observer sees the target go down and recover.
 fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
     let spec = &record.spec;
     let config = &spec.node(&drill.node.0)?.config;

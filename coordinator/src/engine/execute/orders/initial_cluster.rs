@@ -4,8 +4,8 @@
 use quorate_planner::model::{Member, NodeName};
 use quorate_proto::v1::MemberAddress;
 
-/// The members that etcd lists, under the names they gave, and the joiner under its own. One that somebody has added by hand since the
-/// joiner was, and that has yet to start, has none: any will do.
+/// Lists etcd's members by their own names, and the joining member by its node name. A member that was added by hand and has not started
+/// has no name yet, so its ID is used.
 pub fn initial_cluster(node: &NodeName, joiner: u64, members: &[Member]) -> Vec<MemberAddress> {
     let name = |member: &Member| match &member.name {
         _ if member.id == joiner => node.0.clone(),
@@ -27,7 +27,7 @@ mod tests {
     use quorate_planner::model::{Observed, Time};
 
     #[test]
-    fn each_member_has_a_name_of_its_own() {
+    fn each_member_has_a_unique_name() {
         let member = |id: u64, name: Option<&str>| Member {
             id,
             name: name.map(str::to_owned),
@@ -37,17 +37,17 @@ mod tests {
             health: Observed::Unknown,
         };
         let (first, by_hand) = (member(1, Some("n1")), member(0xb, None));
-        // As it was added, and as it is when its start is ordered again.
+        // The joining member has no name when it is added, and has one if its start is retried.
         for joiner in [member(3, None), member(3, Some("n3"))] {
             let members = [first.clone(), joiner, by_hand.clone()];
-            let told = initial_cluster(&NodeName("n3".into()), 3, &members);
-            let told: Vec<_> = told.iter().map(|it| (&*it.name, &*it.peer_url)).collect();
+            let list = initial_cluster(&NodeName("n3".into()), 3, &members);
+            let list: Vec<_> = list.iter().map(|it| (&*it.name, &*it.peer_url)).collect();
             let expected = [
                 ("n1", "https://10.0.0.1:2380"),
                 ("n3", "https://10.0.0.3:2380"),
                 ("b", "https://10.0.0.11:2380"),
             ];
-            assert_eq!(told, expected);
+            assert_eq!(list, expected);
         }
     }
 }

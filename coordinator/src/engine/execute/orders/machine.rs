@@ -26,11 +26,11 @@ impl OrderBuilder<'_> {
             digest: digest.to_owned(),
             reach: ports::ports(spec, &node.config, |name| self.peer(name))
                 .into_iter()
-                // Whoever goes need not be reached, and may be dead.
+                // A node that is being removed need not be reachable, and may be dead.
                 .filter(|peer| !self.intent.is_leaving(&NodeName(peer.node.clone())))
                 .collect(),
             wanted_packages: self.packages(node, &artifacts),
-            // The time of day, which the engine's own clock may have lost: it does not follow when that is set.
+            // Use the wall clock, because the engine's clock does not follow changes of the system time.
             coordinator_unix_ms: clock::unix_ms(),
             clock_ahead_ms: self.agent(node).map_or(0, |it| it.clock_offset_ms.max(0)),
             first_member: !self.record.formed && founder.as_deref() == Some(&node.config.name),
@@ -64,7 +64,7 @@ impl OrderBuilder<'_> {
         }
     }
 
-    /// On which its load balancer is to listen.
+    /// The ports on which the node's load balancer will listen.
     fn own_ports(&self, node: &NodeConfig) -> Vec<OwnPort> {
         if !node.load_balancer {
             return Vec::new();
@@ -82,7 +82,7 @@ impl OrderBuilder<'_> {
         frontends.chain([statistics]).collect()
     }
 
-    /// Kubernetes' own too, where they come as packages and not as bare programs.
+    /// Includes the Kubernetes programs if they are installed as packages.
     fn packages(&self, node: &SpecNode, artifacts: &[ArtifactRef]) -> Vec<String> {
         let spec = &self.record.spec;
         let mut packages = desired::packages(spec, node);

@@ -6,17 +6,17 @@ use quorate_proto::v1::{NodeConfig, PeerPort};
 use std::collections::BTreeMap;
 
 pub const KUBELET_PORT: u32 = 10250;
-/// Where load balancers ask a member of etcd for its health.
+/// The port on which load balancers check an etcd member's health.
 const ETCD_HEALTH_PORT: u16 = 2381;
-/// In place of a node's name.
+/// Stands in for a node name when the peer is the endpoint.
 const ENDPOINT: &str = "endpoint";
 
-/// What is known of the machine at the other end.
+/// The state of the machine at the other end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
     Away,
     There,
-    /// Its roles run: their ports accept.
+    /// It has joined, so its ports must accept connections.
     Joined,
 }
 
@@ -24,7 +24,7 @@ pub enum Peer {
 type Purpose<'a> = (&'a str, bool);
 
 pub fn ports(spec: &Spec, from: &NodeConfig, peer: impl Fn(&str) -> Peer) -> Vec<PeerPort> {
-    // Workers call no other workers, of which there may be thousands.
+    // Workers do not connect to other workers, of which there may be thousands.
     let others: Vec<_> = match from.member || from.load_balancer {
         true => spec.nodes.iter().collect(),
         false => spec.nodes.central().collect(),
@@ -37,7 +37,7 @@ pub fn ports(spec: &Spec, from: &NodeConfig, peer: impl Fn(&str) -> Peer) -> Vec
     found
 }
 
-/// Those of one other machine.
+/// The ports of `to` that `from` must be able to reach.
 pub fn ports_of(spec: &Spec, from: &NodeConfig, to: &NodeConfig, peer: Peer) -> Vec<PeerPort> {
     if to.name == from.name {
         return Vec::new();
@@ -66,7 +66,7 @@ fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u
         add(ETCD_CLIENT_PORT.into(), "etcd client", true);
     }
     if kubernetes && to.member {
-        // The service "kubernetes" leads the pods of every node to every API server.
+        // The Service "kubernetes" sends the pods of every node to every API server.
         add(API_PORT.into(), "API", true);
     } else if to.member && from.load_balancer {
         add(ETCD_CLIENT_PORT.into(), "etcd client", true);
@@ -76,7 +76,7 @@ fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u
         add(KUBELET_PORT, "kubelet", true);
     }
     if to.load_balancer && (from.member || from.worker) {
-        // One that has retired from the API is a load balancer still.
+        // This includes a load balancer that no longer serves the API.
         let endpoint = spec.cluster.endpoint.iter();
         endpoint.for_each(|endpoint| add(endpoint.port, "load balancer", false));
     }
@@ -88,7 +88,7 @@ fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u
     ports
 }
 
-/// The address that all will call, unless it is a machine's that is called anyway. It may come up with the cluster only.
+/// The cluster's endpoint, unless it is already listed. It may become reachable only when the cluster is up.
 fn endpoint(spec: &Spec, from: &NodeConfig, found: &[PeerPort]) -> Option<PeerPort> {
     let endpoint = spec.cluster.endpoint.as_ref()?;
     let (host, port) = (&endpoint.host, endpoint.port);
@@ -132,13 +132,13 @@ nodes:
 ";
 
     fn reach(file: &str, from: &str, peer: Peer) -> Vec<PeerPort> {
-        let spec = resolve(file, &BTreeMap::new(), &|_| None).expect("a right file");
+        let spec = resolve(file, &BTreeMap::new(), &|_| None).expect("a valid file");
         let from = spec.node(from).expect("a node").config.clone();
         ports(&spec, &from, |_| peer)
     }
 
     #[test]
-    fn each_role_reaches_what_it_calls() {
+    fn each_role_checks_the_ports_that_it_uses() {
         for (file, from, expected) in [
             (
                 KUBERNETES,
@@ -161,7 +161,7 @@ nodes:
     }
 
     #[test]
-    fn only_what_surely_listens_has_to_accept() {
+    fn only_ports_of_joined_nodes_are_required() {
         for (peer, required, away) in [
             (Peer::Away, "", "lb cp2 cp2 cp2 cp2 w endpoint"),
             (Peer::There, "", "endpoint"),

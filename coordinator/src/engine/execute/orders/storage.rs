@@ -1,4 +1,4 @@
-//! Builds the order that asks the storage system whether it can do without a node.
+//! Builds the order for the storage check, which asks whether a node may be taken down.
 
 use crate::spec::storage::{Check, Storage};
 use quorate_proto::v1::check_storage::By;

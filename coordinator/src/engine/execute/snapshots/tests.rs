@@ -10,20 +10,20 @@ fn one_copy_is_too_few() {
             .map(|(node, age)| member(node, true, false, *age))
             .collect()
     };
-    for (ages, said) in [
+    for (ages, expected) in [
         (&[Some(1), Some(5), None][..], false),
         (&[Some(1), None, None], true),
         (&[Some(1), Some(13), None], true),
-        // ProgressReporter as overdue, not as this.
+        // This is reported as overdue instead.
         (&[None, None, None], false),
         (&[Some(1)], true),
     ] {
         let found = single(&members(ages), &[], 12 * HOUR, NOW);
-        assert_eq!(found.is_some(), said, "{ages:?}");
+        assert_eq!(found.is_some(), expected, "{ages:?}");
         let Some((severity, problem)) = found else {
             continue;
         };
-        // Nobody else could save it: what helps is another one, and nothing is wrong.
+        // In a single-member cluster nothing is wrong, and the advice is to export a copy.
         let lone = ages.len() == 1;
         assert_eq!(problem.next.contains("snapshot export"), lone, "{ages:?}");
         assert_eq!(severity == Severity::Ok, lone, "{ages:?}");
@@ -43,7 +43,7 @@ fn member(node: &str, able: bool, leader: bool, age_hours: Option<u64>) -> Membe
 }
 
 #[test]
-fn two_members_hold_a_recent_one() {
+fn two_members_keep_a_recent_snapshot() {
     type Row<'a> = (&'a str, Vec<MemberView>, &'a [&'a str]);
     let rows: Vec<Row<'_>> = vec![
         (
@@ -79,7 +79,7 @@ fn two_members_hold_a_recent_one() {
             &["c"],
         ),
         (
-            "who holds one is away: still a copy",
+            "a copy on an unreachable member counts",
             vec![
                 member("a", true, true, None),
                 member("b", false, false, Some(1)),
@@ -117,9 +117,9 @@ fn two_members_hold_a_recent_one() {
     }
 }
 
-/// A full disk on one of the two: told, and the third member takes its part.
+/// The failure is reported, and the third member takes the snapshot instead.
 #[tokio::test(start_paused = true)]
-async fn what_one_member_cannot_another_takes() {
+async fn another_member_replaces_one_that_fails() {
     const FILE: &str = "name: c\ndistribution: etcd\nsnapshots: {every: never}\nnodes:\n\
         - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
         - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
@@ -132,7 +132,7 @@ async fn what_one_member_cannot_another_takes() {
         cluster: "c".into(),
     };
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
-    let told = || failures(&engine.shared, "c", &members(&engine.shared, &record));
+    let reported = || failures(&engine.shared, "c", &members(&engine.shared, &record));
 
     refuses("n2", Some("take-snapshot"));
     let answer = engine.create_snapshot("admin/test", request()).await;
@@ -144,15 +144,15 @@ async fn what_one_member_cannot_another_takes() {
         .iter()
         .filter_map(|it| it.snapshot.as_ref());
     let ids: std::collections::BTreeSet<&str> = ids.map(|it| it.id.as_str()).collect();
-    assert_eq!(ids.len(), 1, "all of one time have one id");
+    assert_eq!(ids.len(), 1, "the copies share one ID");
     assert_eq!(answer.problems.len(), 1);
     assert_eq!(answer.problems[0].r#where, "n2");
-    assert_eq!(told(), ["n2: take-snapshot"]);
+    assert_eq!(reported(), ["n2: take-snapshot"]);
 
     refuses("n2", None);
     let answer = engine.create_snapshot("admin/test", request()).await;
     assert_eq!(answer.expect("saved").snapshots.len(), 2);
-    assert_eq!(told().len(), 0, "it has taken one since");
+    assert_eq!(reported().len(), 0, "it has taken one since");
     for node in ["n1", "n2", "n3"] {
         refuses(node, Some("take-snapshot"));
     }

@@ -1,4 +1,4 @@
-//! What reports come to.
+//! Tests for building facts from reports.
 
 use super::*;
 use crate::engine::observe::sources::Ended;
@@ -6,7 +6,7 @@ use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::EtcdMember;
 
 #[test]
-fn an_older_agent_lacks_what_came_after_it() {
+fn an_older_agent_lacks_newer_capabilities() {
     for (protocol, count) in [(0, SINCE.len()), (PROTOCOL, 0), (PROTOCOL + 1, 0)] {
         let agent = AgentState {
             protocol,
@@ -16,9 +16,9 @@ fn an_older_agent_lacks_what_came_after_it() {
     }
 }
 
-/// A founder whose disk was lost, beside a member that has no quorum: nobody joins it, and so loses what is left.
+/// The bootstrap node lost its disk, and another member has no quorum. That member must not join the new cluster and lose the only data.
 #[test]
-fn a_cluster_that_was_formed_anew_is_not_taken_for_the_old_one() {
+fn a_cluster_that_was_bootstrapped_again_conflicts_with_the_old_one() {
     let view = |member_id, applied_index, linearizable| EtcdView {
         running: true,
         cluster_id: 7,
@@ -34,9 +34,9 @@ fn a_cluster_that_was_formed_anew_is_not_taken_for_the_old_one() {
     let founder = view(1, 10, true);
     for (other, conflict) in [
         (view(2, 5_000, false), true),
-        // Removed, and about to notice.
+        // This member was removed and has not noticed yet.
         (view(2, 9, false), false),
-        // It does not know who it is yet.
+        // This member does not know its ID yet.
         (view(0, 5_000, false), false),
         (view(1, 11, false), false),
     ] {
@@ -50,7 +50,7 @@ fn a_cluster_that_was_formed_anew_is_not_taken_for_the_old_one() {
 }
 
 #[test]
-fn an_etcd_that_receives_its_data_is_there() {
+fn an_etcd_that_is_receiving_its_data_counts_as_present() {
     for (running, receives, there) in [
         (true, false, true),
         (false, true, true),
@@ -67,7 +67,7 @@ fn an_etcd_that_receives_its_data_is_there() {
 }
 
 #[test]
-fn a_report_that_was_begun_before_an_orders_end_tells_of_a_world_that_is_gone() {
+fn a_report_started_before_an_order_ended_is_outdated() {
     let ended = Ended {
         at_ms: 1_000,
         report: 7,

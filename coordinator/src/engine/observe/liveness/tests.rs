@@ -1,4 +1,4 @@
-//! Nodes die, fall silent and come back in a small world, in virtual time.
+//! Tests in which fake nodes die, go silent and return, in virtual time.
 
 use crate::engine::api::Engine;
 use crate::engine::observe::isolation;
@@ -18,7 +18,7 @@ const LONG: Duration = Duration::from_secs(120);
 const TICK: Duration = Duration::from_millis(100);
 
 /// Three control planes and two workers.
-async fn formed(policy: &str) -> Cluster {
+async fn running_cluster(policy: &str) -> Cluster {
     let world = World::new(&NODES);
     world.state().kubernetes = true;
 
@@ -38,7 +38,7 @@ fn file(policy: &str) -> String {
     text
 }
 
-fn live(world: &World, node: &str, alive: bool) {
+fn set_alive(world: &World, node: &str, alive: bool) {
     world.state().nodes.get_mut(node).expect("node").alive = alive;
 }
 
@@ -48,7 +48,7 @@ fn tainted(world: &World) -> Vec<String> {
     tainted.map(|(name, _)| name.clone()).collect()
 }
 
-/// How long that took, or nothing if it did not come.
+/// Returns how long the condition took to become true, or `None` on timeout.
 async fn until(mut is: impl FnMut() -> bool) -> Option<Duration> {
     let begun = tokio::time::Instant::now();
     while !is() {
@@ -65,18 +65,18 @@ fn out_of_service(engine: &Engine) -> Vec<String> {
     record.out_of_service.keys().cloned().collect()
 }
 
-fn is_part(engine: &Engine, node: &str) -> bool {
+fn is_in_cluster(engine: &Engine, node: &str) -> bool {
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     record.spec.node(node).is_some()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_node_is_taken_out_and_put_back_when_it_is_clean() {
+async fn a_dead_node_is_tainted_until_its_old_pods_are_gone() {
     for node in ["n3", "n4"] {
-        let (world, store, engine) = formed("{policy: taint}").await;
+        let (world, store, engine) = running_cluster("{policy: taint}").await;
         tokio::time::sleep(LONG).await;
         assert!(tainted(&world).is_empty(), "nobody has died");
-        live(&world, node, false);
+        set_alive(&world, node, false);
         let took = until(|| !tainted(&world).is_empty())
             .await
             .expect("tainted");
@@ -101,11 +101,11 @@ async fn a_dead_node_is_taken_out_and_put_back_when_it_is_clean() {
             "{shown:#?}"
         );
 
-        // A coordinator that starts anew has not forgotten.
+        // The record survives a restart of the coordinator.
         engine.shared.stop();
         let engine = start(&world, &store);
         world.state().nodes.get_mut(node).expect("node").terminating = 1;
-        live(&world, node, true);
+        set_alive(&world, node, true);
         assert_eq!(
             until(|| tainted(&world).is_empty()).await,
             None,
@@ -113,7 +113,7 @@ async fn a_dead_node_is_taken_out_and_put_back_when_it_is_clean() {
         );
         let shown = status(&engine).await;
         let waits = shown.waiting_on.join("\n");
-        assert!(waits.contains("1 pods of before"), "{waits}");
+        assert!(waits.contains("1 of its old pods"), "{waits}");
         world.state().nodes.get_mut(node).expect("node").terminating = 0;
         assert!(
             until(|| tainted(&world).is_empty()).await.is_some(),
@@ -125,9 +125,9 @@ async fn a_dead_node_is_taken_out_and_put_back_when_it_is_clean() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_agent_alone_is_silent_lives() {
+async fn a_node_is_not_dead_if_only_its_agent_is_silent() {
     for node in ["n3", "n4"] {
-        let (world, _store, engine) = formed("{policy: taint}").await;
+        let (world, _store, engine) = running_cluster("{policy: taint}").await;
         world.state().nodes.get_mut(node).expect("node").muted = true;
         assert_eq!(until(|| !tainted(&world).is_empty()).await, None, "{node}");
         let waits = status(&engine).await.waiting_on.join("\n");
@@ -138,12 +138,12 @@ async fn a_node_whose_agent_alone_is_silent_lives() {
     }
 }
 
-/// The coordinator cannot tell a partition of its own from the death of many.
+/// The coordinator cannot distinguish its own network partition from the death of many nodes.
 #[tokio::test(start_paused = true)]
-async fn the_death_of_many_is_left_to_people() {
-    let (world, _store, engine) = formed("{policy: taint}").await;
+async fn the_policy_pauses_if_most_nodes_are_silent() {
+    let (world, _store, engine) = running_cluster("{policy: taint}").await;
     for node in ["n3", "n4", "n5"] {
-        live(&world, node, false);
+        set_alive(&world, node, false);
     }
     assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
     let waits = status(&engine).await.waiting_on.join("\n");
@@ -151,41 +151,41 @@ async fn the_death_of_many_is_left_to_people() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn enough_healthy_nodes_are_left() {
+async fn the_policy_pauses_if_too_few_workers_are_healthy() {
     let policy = "{policy: taint, minHealthyWorkers: 2}";
-    let (world, _store, engine) = formed(policy).await;
-    live(&world, "n4", false);
+    let (world, _store, engine) = running_cluster(policy).await;
+    set_alive(&world, "n4", false);
     assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
     let waits = status(&engine).await.waiting_on.join("\n");
     assert!(waits.contains("1 healthy workers, 2 are needed"), "{waits}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_done_unless_the_file_says_so() {
-    let (world, _store, _engine) = formed("{}").await;
-    live(&world, "n4", false);
+async fn no_node_is_tainted_without_a_policy() {
+    let (world, _store, _engine) = running_cluster("{}").await;
+    set_alive(&world, "n4", false);
     assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
 }
 
-/// Also one that dies while the coordinator is away: its word is on record.
+/// This includes a node that dies while the coordinator is down, because its confirmation is stored.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_its_own_pods_is_taken_out_after_that() {
-    let (world, store, engine) = formed("{policy: fence}").await;
+async fn a_node_is_tainted_after_it_has_fenced_itself() {
+    let (world, store, engine) = running_cluster("{policy: fence}").await;
     tokio::time::sleep(LONG).await;
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     assert_eq!(record.isolation.armed.len(), NODES.len(), "{record:?}");
     assert_eq!(record.isolation.fence_ms, 12_000);
-    let told = isolation::terms(&record).expect("told");
+    let settings = isolation::terms(&record).expect("told");
     let members: Vec<String> = record
         .spec
         .members()
         .map(|it| format!("{}:6443", it.config.address))
         .collect();
-    let asked = told.api_servers.iter();
+    let asked = settings.api_servers.iter();
     let asked: Vec<String> = asked.map(|it| format!("{}:{}", it.host, it.port)).collect();
     assert!(asked == members && asked.len() == 3, "{asked:?}");
     engine.shared.stop();
-    live(&world, "n4", false);
+    set_alive(&world, "n4", false);
     let engine = start(&world, &store);
     let took = until(|| !tainted(&world).is_empty())
         .await
@@ -195,10 +195,10 @@ async fn a_node_that_stops_its_own_pods_is_taken_out_after_that() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_done_about_a_node_that_never_said_so() {
-    let (world, store, engine) = formed("{policy: taint}").await;
+async fn a_node_that_never_confirmed_fencing_is_not_tainted() {
+    let (world, store, engine) = running_cluster("{policy: taint}").await;
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
-    assert!(record.isolation.armed.is_empty(), "nobody asked");
+    assert!(record.isolation.armed.is_empty(), "fencing is not enabled");
     world.state().nodes.get_mut("n4").expect("node").old = true;
     let (operation, _) = apply(&engine, file("{policy: fence}"))
         .await
@@ -207,8 +207,8 @@ async fn nothing_is_done_about_a_node_that_never_said_so() {
     tokio::time::sleep(LONG).await;
     let waits = status(&engine).await.waiting_on;
     assert_eq!(waits.len(), 1, "{waits:?}");
-    assert!(waits[0].contains("n4 has not said yet"), "{waits:?}");
-    live(&world, "n4", false);
+    assert!(waits[0].contains("n4 has not yet confirmed"), "{waits:?}");
+    set_alive(&world, "n4", false);
     assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
     let waits = status(&engine).await.waiting_on.join("\n");
     assert!(waits.contains("its pods are not moved"), "{waits}");
@@ -216,14 +216,14 @@ async fn nothing_is_done_about_a_node_that_never_said_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_node_is_removed_in_the_end_as_an_operator_would() {
-    let (world, store, engine) = formed("{policy: purge, purgeAfter: 5m}").await;
+async fn a_dead_node_is_removed_after_purge_after() {
+    let (world, store, engine) = running_cluster("{policy: purge, purgeAfter: 5m}").await;
     tokio::time::sleep(LONG).await;
-    live(&world, "n4", false);
+    set_alive(&world, "n4", false);
     until(|| !tainted(&world).is_empty())
         .await
         .expect("tainted");
-    let there = || is_part(&engine, "n4");
+    let there = || is_in_cluster(&engine, "n4");
     tokio::time::sleep(Duration::from_secs(270)).await;
     assert!(there(), "before its time");
     let end = tokio::time::Instant::now() + LONG;
@@ -235,33 +235,33 @@ async fn a_dead_node_is_removed_in_the_end_as_an_operator_would() {
     drop(store);
 }
 
-/// Storage may need hours to heal, in which nothing else could be done in the cluster.
+/// Storage may take hours to recover, and a waiting removal would block all other operations.
 #[tokio::test(start_paused = true)]
-async fn a_dead_node_stays_while_storage_says_no_and_nothing_waits_for_that() {
+async fn a_refused_storage_check_delays_the_purge_without_blocking_operations() {
     let check = "storage: {check: {command: [/usr/local/sbin/storage-ok]}}";
     let policy = format!("{{policy: purge, purgeAfter: 5m}}\n{check}");
-    let (world, _store, engine) = formed(&policy).await;
+    let (world, _store, engine) = running_cluster(&policy).await;
     world.state().storage = Some("1 of 3 copies".to_owned());
     tokio::time::sleep(LONG).await;
-    live(&world, "n4", false);
+    set_alive(&world, "n4", false);
     tokio::time::sleep(Duration::from_secs(600)).await;
     let shown = status(&engine).await;
     let waits = shown.waiting_on.join("\n");
-    let why = "cannot do without n4: 1 of 3 copies";
+    let why = "refuses to take n4 down: 1 of 3 copies";
     assert!(waits.contains(why), "{waits}");
     assert_eq!(shown.operation, "", "nothing is under way");
-    assert!(is_part(&engine, "n4"));
+    assert!(is_in_cluster(&engine, "n4"));
     world.state().storage = None;
-    let gone = until(|| !is_part(&engine, "n4")).await;
-    assert!(gone.is_some(), "storage is well");
+    let gone = until(|| !is_in_cluster(&engine, "n4")).await;
+    assert!(gone.is_some(), "storage has recovered");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removal_that_fails_is_not_begun_again_at_once() {
-    let (world, _store, engine) = formed("{policy: purge, purgeAfter: 5m}").await;
+async fn a_failed_purge_is_not_retried_at_once() {
+    let (world, _store, engine) = running_cluster("{policy: purge, purgeAfter: 5m}").await;
     world.state().refused.insert("delete-node");
     tokio::time::sleep(LONG).await;
-    live(&world, "n4", false);
+    set_alive(&world, "n4", false);
     tokio::time::sleep(Duration::from_secs(1_800)).await;
     let all = ListOperationsRequest::default();
     let listed = engine.list_operations("admin/test", all).await;
@@ -271,9 +271,9 @@ async fn a_removal_that_fails_is_not_begun_again_at_once() {
     assert_eq!(states, ["failed"]);
 }
 
-/// With a thousand clusters each round at rest is a thousand.
+/// An idle round is expensive when there are a thousand clusters.
 #[tokio::test(start_paused = true)]
-async fn silence_is_looked_for_without_a_round() {
+async fn silence_is_detected_without_running_rounds() {
     let world = World::new(&NODES);
     world.state().kubernetes = true;
     let rounds = Arc::new(AtomicUsize::new(0));
@@ -284,14 +284,14 @@ async fn silence_is_looked_for_without_a_round() {
     });
     let engine = start_with(&world, &Arc::new(Store::in_memory()), decide);
     converge(&engine, file("{policy: taint}")).await;
-    // Nothing is new to anybody from now on.
+    // No more events arrive from now on.
     world.state().events = None;
     tokio::time::sleep(LONG).await;
     rounds.store(0, Ordering::Relaxed);
     tokio::time::sleep(LONG).await;
     let at_rest = rounds.swap(0, Ordering::Relaxed);
     assert!(at_rest <= 10, "{at_rest} rounds in two minutes");
-    live(&world, "n4", false);
+    set_alive(&world, "n4", false);
     tokio::time::sleep(Duration::from_secs(10)).await;
     let alarmed = rounds.load(Ordering::Relaxed);
     assert!(alarmed >= 5, "{alarmed} rounds while a node is silent");

@@ -15,7 +15,7 @@ fn step(node: &str, outcome: Outcome, at_ms: u64) -> Step {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_tries_of_an_operation_that_succeeded_survive_a_restart() {
+async fn failed_attempts_of_a_successful_operation_survive_a_restart() {
     let world = World::new(&["n1"]);
     world.state().nodes.get_mut("n1").unwrap().peer_away = 2;
     let store = Arc::new(Store::in_memory());
@@ -82,7 +82,7 @@ fn a_full_history_keeps_its_first_and_last_failures() {
 }
 
 #[test]
-fn a_wait_of_many_tries_is_one_step() {
+fn repeated_not_ready_attempts_are_one_step() {
     let mut history = History::default();
     for at_ms in 1..=50 {
         history.push(step("n2", Outcome::NotReady, at_ms));
