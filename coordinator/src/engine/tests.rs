@@ -15,19 +15,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-mod beginning_anew;
+mod coordinator_crashes;
 mod crash_loops;
-mod dying;
 mod first_reports;
 mod forged_results;
-mod founding;
 mod harness;
 mod interrupted;
-mod keeping;
 pub mod large_clusters;
+mod multiple_clusters;
 mod panics;
-mod several;
-mod silent;
+mod power_loss;
+mod repeated_bootstrap;
+mod retention;
+mod starting_over;
 
 /// Simulates restoring a backup that contains `record`.
 async fn restore(world: &World, store: &Store, record: &ClusterRecord) {

@@ -45,7 +45,7 @@ pub fn carriers(
 ) -> Vec<EndpointCarrier> {
     let tokens = issued_before_move(record, agents).into_iter();
     let carrier = |token: String| EndpointCarrier {
-        place: format!("join lines with the token {token}"),
+        place: format!("join commands with the token {token}"),
         value: "an earlier endpoint".into(),
         state: "outside".into(),
         next: update_hint(record),

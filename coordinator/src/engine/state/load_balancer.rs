@@ -149,8 +149,8 @@ fn balancers_at(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
 fn is_served_by(record: &ClusterRecord, node: &str, rotation: &Rotation) -> bool {
     match &rotation.other {
         Some(other) if !rotation.other_external => {
-            let balancers_at = balancers_at(record, other);
-            balancers_at.is_empty() || balancers_at.contains(node)
+            let balancers = balancers_at(record, other);
+            balancers.is_empty() || balancers.contains(node)
         }
         Some(_) | None => false,
     }

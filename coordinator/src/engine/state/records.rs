@@ -22,6 +22,7 @@ pub struct ClusterRecord {
     pub revision: u64,
     pub spec: Spec,
     /// The only node that may ever bootstrap this cluster.
+    #[serde(rename = "founder")]
     pub founder: Option<String>,
     /// Nodes that may hold leftovers of an abandoned join or of a former cluster. Those that do are reset before they are used again.
     pub dirty: BTreeSet<String>,
@@ -31,16 +32,16 @@ pub struct ClusterRecord {
     #[serde(flatten)]
     pub active: ActiveOperations,
     /// Nodes that were unreachable during an endpoint rotation and have not been updated since.
-    #[serde(default)]
+    #[serde(default, rename = "behind")]
     pub behind: BTreeSet<String>,
     /// The SANs that were dropped while those nodes were unreachable.
-    #[serde(default)]
+    #[serde(default, rename = "gone")]
     pub gone: BTreeSet<String>,
     /// The bootstrap tokens that were valid at the last rotation. Join commands with these tokens name an earlier endpoint.
     #[serde(default)]
     pub join_tokens: BTreeSet<String>,
     /// No apply has verified the external load balancer yet.
-    #[serde(default)]
+    #[serde(default, rename = "unproven")]
     pub unproven: bool,
     /// The endpoint is an external load balancer, regardless of the mode in the cluster file.
     #[serde(default)]
@@ -54,10 +55,10 @@ pub struct ClusterRecord {
     #[serde(default)]
     pub formed: bool,
     /// The bootstrap node has bootstrapped the cluster.
-    #[serde(default)]
+    #[serde(default, rename = "founded")]
     pub founded: bool,
     /// After a restore, the members that may have bootstrapped or joined the cluster since the backup, until they report otherwise.
-    #[serde(default)]
+    #[serde(default, rename = "may_hold")]
     pub may_hold: BTreeSet<String>,
     /// Dead nodes, from just before they get the out-of-service taint until it is removed.
     #[serde(default)]
@@ -66,13 +67,13 @@ pub struct ClusterRecord {
     pub isolation: IsolationRecord,
     /// The digest of the last applied add-ons. It is stored here because the node that applied them may be removed, and users may edit
     /// them.
-    #[serde(default)]
+    #[serde(default, rename = "applied")]
     pub applied: Option<String>,
     /// The digest of the image archives at the last apply. Archives that were added since reach running nodes with the next one.
     #[serde(default)]
     pub images: String,
     /// Nodes that were removed, with the revision, while a control plane was unreachable. Its label markers do not apply to a replacement.
-    #[serde(default)]
+    #[serde(default, rename = "remembered")]
     pub remembered: BTreeMap<String, u64>,
     /// Settings that joined nodes have kept although the file has changed.
     #[serde(default)]
@@ -177,6 +178,7 @@ pub struct OperationRecord {
     pub started_ms: u64,
     pub finished_ms: u64,
     pub problem: Option<Problem>,
+    #[serde(rename = "troubles")]
     pub troubles: Vec<Trouble>,
     pub rejected_calls: u32,
     pub membership_held_ms: u64,
