@@ -1,30 +1,28 @@
-//! Simulated machines before a real coordinator: thousands of agents in one process, each with the identity, the enrolment and the
-//! session of a real one. Only what an order does is pretended, on a small shared model of a Kubernetes cluster.
+//! The load generator: thousands of simulated agents in one process, connected to a real coordinator. Each agent has the identity,
+//! enrollment and session of a real one. Its orders are applied to a [`quorate_model::Model`].
 //!
-//! - [`coordinator`]: a real `quorate serve` in a folder of its own, [`operator`]: calls to it; [`fleet`]: the agents before it;
-//! - [`cluster`]: a cluster's nodes and file; [`presence`]: who has a session; `usage`: what a server takes, `ports`: where it listens;
-//! - [`agent`]: one agent behind the agent's own link; [`durations`]: how long its orders take;
-//! - [`world`]: the cluster that all share, [`effect`]: what orders do to it, [`view`]: what agents see of it, [`arrivals`]: when orders
-//!   came.
+//! - The coordinator: [`coordinator`] runs `quorate serve`, [`operator`] calls it, `usage` measures it, and `ports` finds its ports.
+//! - The agents: [`fleet`] runs them all and `agent` one; [`enrollment`] enrolls them, and [`presence`] counts their sessions.
+//! - The cluster: [`cluster`] has its nodes and its file, [`cluster_state`] its model, and `report` pads the model's reports.
+//! - The orders: [`durations`] says how long they take, and [`arrivals`] records when they arrive.
 
 mod agent;
 pub mod arrivals;
-mod certificates;
 pub mod cluster;
+pub mod cluster_state;
 pub mod coordinator;
 pub mod durations;
-mod effect;
-pub mod enrolment;
+pub mod enrollment;
 pub mod fleet;
 pub mod operator;
 pub(crate) mod ports;
 pub mod presence;
+mod report;
 pub(crate) mod usage;
-mod view;
-pub mod world;
 
+pub use cluster_state as world; // TEMP
+pub use cluster_state::World;
 pub use coordinator::Coordinator;
 pub use durations::Durations;
 pub use fleet::Fleet;
 pub use usage::{Usage, cpu_ticks};
-pub use world::World;

@@ -1,15 +1,17 @@
-//! One simulated agent: takes orders in by the agent's own rules, and pretends to carry them out.
+//! One simulated agent. It admits orders by the real agent's rules and applies them to the model.
 
+use super::cluster_state::World;
 use super::durations::OBSERVING;
 use super::presence::Presence;
-use super::world::World;
+use prost::Message;
 use quorate_agent::inbox::{self, Decision, Fence};
 use quorate_agent::journal::{Entry, State};
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::link::{Handler, LinkState};
 use quorate_agent::runner::{IN_PLACE_AT_ONCE, IN_PLACE_QUEUE, UNIT_QUEUE};
 use quorate_proto::v1::{
-    Delivery, Hello, NodeReport, Order, OrderDone, OrderResult, OrderStatus, Pace, Problem, Welcome,
+    Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus, Pace,
+    Problem, Welcome,
 };
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,18 +25,18 @@ pub(super) struct Agent {
     world: Arc<World>,
     outbox: Arc<Outbox>,
     presence: Arc<Presence>,
-    there: AtomicBool,
-    book: Mutex<Book>,
-    /// As in a real agent: what runs in a unit goes one by one, the rest a few at a time.
+    connected: AtomicBool,
+    journal: Mutex<Journal>,
+    /// As in a real agent, orders that run in a unit run one at a time, and the others a few at a time.
     units: Arc<Semaphore>,
     short: Arc<Semaphore>,
-    itself: Weak<Agent>,
+    this: Weak<Agent>,
 }
 
-/// A journal in memory: a simulated machine does not restart.
+/// The journal is in memory, because a simulated machine never restarts.
 #[derive(Default)]
-struct Book {
-    /// Boxed: the map makes room for a dozen at once, in each of thousands of agents.
+struct Journal {
+    /// Entries are boxed because the map allocates a dozen at once, in each of thousands of agents.
     entries: BTreeMap<String, Box<Entry>>,
     fence: Fence,
 }
@@ -47,42 +49,42 @@ impl Agent {
         outbox: Arc<Outbox>,
         presence: Arc<Presence>,
     ) -> Arc<Self> {
-        Arc::new_cyclic(|itself| Agent {
+        Arc::new_cyclic(|this| Agent {
             name,
             node_id,
             world,
             outbox,
             presence,
-            there: AtomicBool::new(false),
-            book: Mutex::default(),
+            connected: AtomicBool::new(false),
+            journal: Mutex::default(),
             units: Arc::new(Semaphore::new(1)),
             short: Arc::new(Semaphore::new(IN_PLACE_AT_ONCE)),
-            itself: itself.clone(),
+            this: this.clone(),
         })
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn receive(&self, order: Order) -> Result<(), Problem> {
-        let mut book = self.book();
+    fn receive(&self, order: Order, sealed: &[u8]) -> Result<(), Problem> {
+        let mut journal = self.journal();
         match inbox::decide(
-            book.entries.get(&order.id).map(Box::as_ref),
+            journal.entries.get(&order.id).map(Box::as_ref),
             &order,
-            &book.fence,
+            &journal.fence,
         ) {
             Decision::Start | Decision::Recompute => {
-                book.admit(&order)?;
-                book.fence.raise(&order);
+                journal.admit(&order)?;
+                journal.fence.raise(&order);
                 let entry = Entry::new(order.clone(), State::Accepted);
-                book.entries.insert(order.id.clone(), Box::new(entry));
-                drop(book);
+                journal.entries.insert(order.id.clone(), Box::new(entry));
+                drop(journal);
                 self.outbox.accepted(&order.id);
                 if let Some(action) = &order.action {
                     self.world.arrivals.note(action.kind());
                 }
-                self.start(order);
+                self.start(order, JoinMaterial::decode(sealed).ok());
                 Ok(())
             }
             Decision::AlreadyRunning => {
@@ -90,15 +92,15 @@ impl Agent {
                 Ok(())
             }
             Decision::ReturnRecorded(result) => {
-                self.tell(*result, Vec::new());
+                self.send_result(*result, Vec::new());
                 Ok(())
             }
             Decision::Refuse(problem) => Err(problem),
         }
     }
 
-    fn start(&self, order: Order) {
-        let Some(agent) = self.itself.upgrade() else {
+    fn start(&self, order: Order, material: Option<JoinMaterial>) {
+        let Some(agent) = self.this.upgrade() else {
             return;
         };
         let slots = match in_unit(&order) {
@@ -111,25 +113,24 @@ impl Agent {
             };
             let begun = Instant::now();
             if let Some(action) = &order.action {
-                // The work that is pretended takes its time.
                 tokio::time::sleep(agent.world.duration(action)).await;
             }
-            let (result, sealed) = agent.world.carry_out(&agent.name, &order, begun);
-            agent.finish(result, sealed);
+            let (result, exported) = agent.world.execute(&agent.name, &order, material, begun);
+            agent.finish(result, exported.unwrap_or_default().encode_to_vec());
         });
     }
 
     fn finish(&self, result: OrderResult, sealed: Vec<u8>) {
-        if let Some(entry) = self.book().entries.get_mut(&result.id) {
+        if let Some(entry) = self.journal().entries.get_mut(&result.id) {
             entry.state = State::Finished {
                 result: Box::new(result.clone()),
             };
         }
-        self.tell(result, sealed);
+        self.send_result(result, sealed);
         self.outbox.report_now();
     }
 
-    fn tell(&self, result: OrderResult, sealed: Vec<u8>) {
+    fn send_result(&self, result: OrderResult, sealed: Vec<u8>) {
         self.outbox.done(OrderDone {
             result: Some(result),
             sealed,
@@ -140,14 +141,14 @@ impl Agent {
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        if self.there.load(Ordering::Relaxed) {
+        if self.connected.load(Ordering::Relaxed) {
             self.presence.leave();
         }
     }
 }
 
-impl Book {
-    /// The same bounds as a real agent's queues.
+impl Journal {
+    /// Applies the limits of a real agent's queues.
     fn admit(&self, order: &Order) -> Result<(), Problem> {
         let waiting = self.entries.values().filter(|it| {
             !matches!(it.state, State::Finished { .. }) && in_unit(&it.order) == in_unit(order)
@@ -161,17 +162,17 @@ impl Book {
         }
         Err(Problem::new(
             "node-busy",
-            "too many orders wait on this node",
+            "too many orders are queued on this node",
         ))
     }
 
-    /// What may be told again: a result with a secret goes out once.
+    /// The results that may be sent again. A result with a secret is sent only once.
     fn finished(&self) -> impl Iterator<Item = &OrderResult> {
-        let told = self.entries.values().filter(|entry| {
+        let resendable = self.entries.values().filter(|entry| {
             let action = entry.order.action.as_ref();
             action.is_some_and(|it| !it.result_is_sealed())
         });
-        told.filter_map(|entry| match &entry.state {
+        resendable.filter_map(|entry| match &entry.state {
             State::Finished { result } => Some(&**result),
             State::Accepted | State::Running { .. } => None,
         })
@@ -188,8 +189,8 @@ fn in_unit(order: &Order) -> bool {
 #[tonic::async_trait]
 impl Handler for Agent {
     fn hello(&self) -> Hello {
-        let book = self.book();
-        let unfinished = book
+        let journal = self.journal();
+        let unfinished = journal
             .entries
             .iter()
             .filter(|(_, entry)| matches!(entry.state, State::Accepted | State::Running { .. }));
@@ -198,58 +199,60 @@ impl Handler for Agent {
             node_name: self.name.clone(),
             boot_id: "simulated".to_owned(),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
-            highest_epoch: book.fence.epoch,
-            epoch_proof: book.fence.proof.clone(),
+            highest_epoch: journal.fence.epoch,
+            epoch_proof: journal.fence.proof.clone(),
             telling: false,
             protocol: quorate_proto::limits::PROTOCOL,
             running_orders: unfinished.map(|(id, _)| id.clone()).collect(),
-            finished_unacknowledged: book.finished().map(|it| it.id.clone()).collect(),
+            finished_unacknowledged: journal.finished().map(|it| it.id.clone()).collect(),
         }
     }
 
     fn welcome(&self, welcome: &Welcome) -> Result<(), Problem> {
-        let mut book = self.book();
-        book.fence.admit_epoch(welcome.epoch)?;
-        book.fence.raise_proven(welcome.epoch, &welcome.epoch_proof);
+        let mut journal = self.journal();
+        journal.fence.admit_epoch(welcome.epoch)?;
+        journal
+            .fence
+            .raise_proven(welcome.epoch, &welcome.epoch_proof);
         Ok(())
     }
 
     fn deliver(&self, delivery: Delivery) {
         let Some(order) = delivery.order else { return };
         let id = order.id.clone();
-        if let Err(problem) = self.receive(order) {
+        if let Err(problem) = self.receive(order, &delivery.sealed) {
             let refused = OrderResult {
                 id,
                 status: OrderStatus::Refused as i32,
                 problem: Some(problem),
                 ..OrderResult::default()
             };
-            self.tell(refused, Vec::new());
+            self.send_result(refused, Vec::new());
         }
     }
 
-    /// The coordinator has the result on its disk and never sends the order again.
+    /// The coordinator has stored the result and never sends the order again.
     fn acknowledge(&self, id: &str) {
-        self.book().entries.remove(id);
+        self.journal().entries.remove(id);
     }
 
     fn unacknowledged(&self) -> Vec<OrderResult> {
-        self.book().finished().cloned().collect()
+        self.journal().finished().cloned().collect()
     }
 
     fn changed(&self, state: &LinkState) {
-        let there = matches!(state, LinkState::Connected { .. });
-        // One that dials anew does not say that it has left, and a dial that failed changes nothing.
-        if self.there.swap(there, Ordering::Relaxed) {
+        let connected = matches!(state, LinkState::Connected { .. });
+        // An agent that redials reports no disconnect first, and a failed dial changes nothing.
+        if self.connected.swap(connected, Ordering::Relaxed) {
             self.presence.leave();
         }
-        if there {
+        if connected {
             self.presence.enter();
         }
     }
 
-    async fn report(&self, sequence: u64, pace: Pace, _anew: bool) -> NodeReport {
-        // Looking takes its time too, and what is seen is how things are at the end of it.
+    async fn report(&self, sequence: u64, pace: Pace, _full: bool) -> NodeReport {
+        // Observing takes time, and the report shows the state at the end of it.
         tokio::time::sleep(OBSERVING).await;
         self.world.report(&self.name, sequence, &pace)
     }

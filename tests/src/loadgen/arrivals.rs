@@ -1,15 +1,15 @@
-//! When orders came to their nodes: how long they were under way is measured by one clock, as callers and agents are one process.
+//! Records when orders arrive at their nodes. Callers and agents share one process, so one clock measures the latency.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// To be woken by each of thousands would be a load of its own.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// Waiters poll, because a wake-up from each of thousands of agents would be a load of its own.
+pub(super) const POLL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub struct Arrivals {
-    /// By the kind of order, in the order in which they came.
+    /// Arrival times by kind of order, oldest first.
     noted: Mutex<BTreeMap<&'static str, Vec<Instant>>>,
 }
 
@@ -19,19 +19,19 @@ impl Arrivals {
         self.lock().entry(kind).or_default().push(now);
     }
 
-    /// Those since this was asked last.
+    /// Returns the arrivals since the last call.
     pub fn take(&self, kind: &str) -> Vec<Instant> {
         self.lock().remove(kind).unwrap_or_default()
     }
 
-    /// The same, once there are so many.
+    /// Waits for `count` arrivals and returns them.
     pub async fn all(&self, kind: &str, count: usize) -> Vec<Instant> {
         loop {
             let there = self.lock().get(kind).map_or(0, Vec::len);
             if there >= count {
                 return self.take(kind);
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL).await;
         }
     }
 

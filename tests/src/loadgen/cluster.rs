@@ -1,15 +1,15 @@
-//! A cluster of simulated machines, and the file that says so.
+//! The nodes and the cluster file of a simulated cluster.
 
+use super::cluster_state::Role;
 use super::fleet::Node;
-use super::world::Role;
 use std::fmt::Write;
 
 pub const NAME: &str = "sim";
 pub const CONTROL_PLANES: usize = 3;
-/// A load balancer that quorate does not manage: no machine has to be simulated for it.
+/// An external load balancer, so that no machine has to be simulated for it.
 pub const ENDPOINT: &str = "10.255.0.1:6443";
 
-/// Control planes first.
+/// The control planes come first.
 pub fn nodes(workers: usize) -> Vec<Node> {
     let node = |name: String, subnet: u8, number: usize, role: Role| Node {
         name,
@@ -21,7 +21,7 @@ pub fn nodes(workers: usize) -> Vec<Node> {
     members.chain(workers).collect()
 }
 
-/// One of many: its name, and its nodes, whose names and addresses are those of no other.
+/// The name and the nodes of one of many clusters. Node names and addresses are unique across clusters.
 pub fn of_many(number: usize, workers: usize) -> (String, Vec<Node>) {
     let mut nodes = nodes(workers);
     for (at, node) in nodes.iter_mut().enumerate() {
@@ -31,7 +31,7 @@ pub fn of_many(number: usize, workers: usize) -> (String, Vec<Node>) {
     (format!("{NAME}{number}"), nodes)
 }
 
-/// Another `mark` is another label of the first node, which costs an operation with one order.
+/// `mark` is a label of the first node. Changing it causes an operation with one order.
 pub fn file(nodes: &[Node], mark: usize) -> String {
     file_of(NAME, nodes, mark)
 }
@@ -50,7 +50,7 @@ pub fn file_of(cluster: &str, nodes: &[Node], mark: usize) -> String {
             _ => String::new(),
         };
         let (name, address) = (&node.name, &node.address);
-        // Into memory.
+        // Writing to a string cannot fail.
         let _ = writeln!(
             text,
             "  - {{name: {name}, address: {address}, roles: [{role}]{labels}}}"

@@ -1,4 +1,4 @@
-//! A real coordinator, the program as it is built, with state, configuration and ports of its own.
+//! A real coordinator process, with its own state, configuration and ports.
 
 use super::ports;
 use super::usage::Usage;
@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 pub struct Coordinator {
     program: PathBuf,
     folder: PathBuf,
-    /// host:port of its services.
+    /// The `host:port` of its services.
     pub address: String,
     process: Child,
 }
@@ -31,10 +31,10 @@ struct Access {
 }
 
 impl Coordinator {
-    /// Starts; it may take a moment until it answers.
+    /// Starts the process. It may take a moment to answer.
     pub fn start(folder: &Path) -> Result<Self> {
         let program = built()?;
-        // The enrolment listens one port above.
+        // Enrollment listens on the next port.
         let [port, _] = ports::two_free()?;
         let address = format!("127.0.0.1:{port}");
         let (state, config) = (folder.join("state"), folder.join("etc"));
@@ -42,12 +42,12 @@ impl Coordinator {
         init.args(["init", "--no-start", "--advertise", &address]);
         init.arg("--state-dir").arg(&state);
         init.arg("--config-dir").arg(&config);
-        said(&mut init)?;
+        run(&mut init)?;
         let file = config.join("coordinator.yaml");
         let mut served = Config::load(&file)?;
-        // Nobody else is to reach it.
+        // Listen on loopback only.
         served.listen.set_ip(Ipv4Addr::LOCALHOST.into());
-        // The port is the same everywhere, and a machine may run a coordinator already.
+        // The metrics port is fixed, and another coordinator on this machine may be using it.
         served.metrics = None;
         std::fs::write(&file, serde_saphyr::to_string(&served)?)?;
         let process = serve(&program, folder)?;
@@ -59,7 +59,7 @@ impl Coordinator {
         })
     }
 
-    /// Ends as by a power cut and starts again, with its state and its ports.
+    /// Kills the process and starts it again with the same state and ports.
     pub fn crash(&mut self) -> Result<()> {
         self.process.kill()?;
         self.process.wait()?;
@@ -67,7 +67,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The administrator's, as `quorate init` has made it.
+    /// The administrator's credentials, as `quorate init` has written them.
     pub fn access(&self) -> Result<TlsMaterial> {
         let text = Zeroizing::new(std::fs::read_to_string(self.context())?);
         let access: Access = serde_saphyr::from_str(&text)?;
@@ -78,13 +78,13 @@ impl Coordinator {
         })
     }
 
-    /// Runs the command line as the administrator. `what` says what failed.
+    /// Runs the CLI as the administrator.
     pub fn quorate(&self, arguments: &[&str]) -> Result<Output> {
         let mut command = Command::new(&self.program);
         command
             .args(arguments)
             .env("QUORATE_CONTEXT", self.context());
-        said(&mut command).with_context(|| format!("its log ends with: {}", self.log_tail()))
+        run(&mut command).with_context(|| format!("its log ends with: {}", self.log_tail()))
     }
 
     pub fn usage(&self) -> Result<Usage> {
@@ -105,13 +105,13 @@ impl Coordinator {
 impl Drop for Coordinator {
     fn drop(&mut self) {
         let process = Pid::from_raw(self.process.id().cast_signed());
-        // One that has ended by itself is not there to be told.
+        // The signal fails if the process has already exited.
         let _ = kill(process, Signal::SIGTERM);
         let _ = self.process.wait();
     }
 }
 
-/// The program of the same build as this one, which lies beside it; tests lie one folder below.
+/// Finds the `quorate` binary of the same build. It is beside this program, or one folder up from a test.
 fn built() -> Result<PathBuf> {
     let this = std::env::current_exe()?;
     let folders = this.ancestors().skip(1).take(2);
@@ -139,7 +139,7 @@ fn serve(program: &Path, folder: &Path) -> Result<Child> {
         .with_context(|| format!("cannot run {}", program.display()))
 }
 
-fn said(command: &mut Command) -> Result<Output> {
+fn run(command: &mut Command) -> Result<Output> {
     let output = command.stdin(Stdio::null()).output();
     let output = output.with_context(|| format!("cannot run {command:?}"))?;
     ensure!(

@@ -3,20 +3,20 @@
 use quorate_proto::v1::order::Action;
 use std::time::Duration;
 
-/// From the wish for a report to the report: a real agent asks its kubelet and reads the table of sockets, on a control plane it asks
-/// etcd and the API server too.
+/// The time to make a report. A real agent queries its kubelet and reads the socket table; on a control plane it also queries etcd and the
+/// API server.
 pub(super) const OBSERVING: Duration = Duration::from_millis(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durations {
-    /// As on real machines.
+    /// Estimates for real machines.
     Real,
-    /// All of them the same.
+    /// Every order takes this long.
     Every(Duration),
 }
 
 impl Durations {
-    /// What is left is the coordinator's own time.
+    /// Leaves only the coordinator's own time.
     pub const AT_ONCE: Durations = Durations::Every(Duration::ZERO);
 
     pub fn of(self, action: &Action) -> Duration {
@@ -27,8 +27,8 @@ impl Durations {
     }
 }
 
-/// Milliseconds: estimates of what orders take with everything installed, not measured. They show how waiting adds up over many nodes,
-/// not how long a real cluster takes.
+/// Estimates, not measurements, for a node that has everything installed. They show how waits add up over many nodes, not how long a real
+/// cluster takes.
 const fn real_ms(action: &Action) -> u64 {
     match action {
         Action::Preflight(_) => 1_000,
@@ -50,14 +50,14 @@ const fn real_ms(action: &Action) -> u64 {
         Action::Reset(_) => 5_000,
         Action::SignClient(_) => 20,
         Action::Check(_) => 500,
-        // The API server takes up a new pair by itself, proven by a handshake.
+        // The API server reloads the key pair by itself, and a handshake verifies it.
         Action::SetServingNames(_) => 500,
         Action::ProbeEndpoint(_) | Action::TryPorts(_) => 100,
-        // Three objects, and the controller manager's signatures on one of them.
+        // Three objects are updated, and the controller manager signs one of them.
         Action::SetClusterEndpoint(_) | Action::UploadConfig(_) => 500,
-        // The kubelet starts anew and renews its Lease.
+        // The kubelet restarts and renews its Lease.
         Action::SetNodeEndpoint(_) => 1_500,
-        // Ten pods end, are made anew and become ready.
+        // Ten pods are replaced and become ready.
         Action::RestartKubeProxy(_) => 4_000,
         Action::RenewCertificates(_) => 20_000,
         Action::ApproveServing(_) | Action::TaintNode(_) | Action::UntaintNode(_) => 50,
@@ -69,7 +69,7 @@ const fn real_ms(action: &Action) -> u64 {
         | Action::StartNode(_)
         | Action::CheckStorage(_) => 2_000,
         Action::TakeDown(_) | Action::Measure(_) | Action::ReplacePod(_) => 30_000,
-        // Some hundred MiB.
+        // A few hundred MiB.
         Action::TakeSnapshot(_) | Action::SendSnapshot(_) => 2_000,
     }
 }

@@ -1,12 +1,12 @@
-//! Simulated agents before their coordinator: enrolled by real tokens, connected by the agent's own link.
+//! A coordinator and its simulated agents, which enroll with real tokens and connect through the agent's own link.
 
 use super::agent::Agent;
+use super::cluster_state::{Role, World};
 use super::coordinator::Coordinator;
 use super::durations::Durations;
-use super::enrolment::Enrolment;
+use super::enrollment::Enrolment;
 use super::operator::Operator;
 use super::presence::Presence;
-use super::world::{Role, World};
 use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use quorate_agent::identity::AgentIdentity;
@@ -27,33 +27,32 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// From the start of the process to its first answer.
+/// The deadline for the coordinator's first answer.
 const ANSWERS: Duration = Duration::from_secs(20);
-/// Ten thousand sessions, on two cores that others use too.
+/// The deadline for ten thousand sessions to connect, on two shared cores.
 const CONNECTED: Duration = Duration::from_secs(120);
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// For the agents' goodbyes.
+const POLL: Duration = Duration::from_millis(200);
+/// The time that the agents get to say goodbye.
 const GOODBYE: Duration = Duration::from_secs(10);
-/// Beside the sockets: store, logs, libraries.
+/// Open files other than sockets: the store, logs and libraries.
 const OTHER_FILES: u64 = 200;
-/// More than the connections that one coordinator takes.
+/// More than the number of connections that one coordinator accepts.
 const FILES: u64 = 30_000;
 
 pub struct Fleet {
-    /// Of members, and of whoever measures: neither is to wait behind the handshakes of thousands of other machines.
+    /// Runs the control planes and the measurements, so that neither waits behind thousands of handshakes.
     runtime: Option<Runtime>,
-    /// Of workers.
+    /// Runs the workers.
     crowd: Option<Runtime>,
     pub coordinator: Coordinator,
     pub world: Arc<World>,
     pub operator: Operator,
     pub presence: Arc<Presence>,
-    links: BTreeMap<String, Tie>,
+    links: BTreeMap<String, LinkHandle>,
     folder: TempDir,
 }
 
-/// To one agent's link.
-struct Tie {
+struct LinkHandle {
     stop: CancellationToken,
     redial: watch::Sender<()>,
 }
@@ -66,14 +65,14 @@ pub struct Node {
 }
 
 impl Fleet {
-    /// All of them enrolled and connected.
+    /// Starts a coordinator, and enrolls and connects the nodes.
     pub fn new(nodes: &[Node], durations: Durations) -> Result<Self> {
         let mut fleet = Fleet::start(durations)?;
         fleet.add(nodes)?;
         Ok(fleet)
     }
 
-    /// A coordinator without agents.
+    /// Starts a coordinator without agents.
     pub fn start(durations: Durations) -> Result<Self> {
         allow_files()?;
         let folder = on_disk()?;
@@ -94,20 +93,20 @@ impl Fleet {
         })
     }
 
-    /// More of them, enrolled and connected.
+    /// Enrolls and connects more nodes.
     pub fn add(&mut self, nodes: &[Node]) -> Result<Enrolment> {
         let world = Arc::clone(&self.world);
         self.add_to(&[(world, nodes)])
     }
 
-    /// The same, where each world is a cluster of its own.
+    /// Enrolls and connects nodes of several clusters, each of which has its own model.
     pub fn add_to(&mut self, worlds: &[(Arc<World>, &[Node])]) -> Result<Enrolment> {
-        let mut homes = BTreeMap::new();
+        let mut placement = BTreeMap::new();
         let mut nodes = Vec::new();
         for (world, theirs) in worlds {
             for node in *theirs {
                 world.add(&node.name, &node.address, node.role);
-                homes.insert(node.name.as_str(), (world, node.role));
+                placement.insert(node.name.as_str(), (world, node.role));
                 nodes.push(node.clone());
             }
         }
@@ -120,7 +119,9 @@ impl Fleet {
         let (identities, enrolment) = self.enrol(&nodes)?;
         for identity in identities {
             let name = identity.node_name.clone();
-            let (world, role) = homes.get(name.as_str()).context("an agent of no world")?;
+            let (world, role) = placement
+                .get(name.as_str())
+                .context("the agent belongs to no cluster")?;
             let (link, redial) = link(identity, world, &self.presence);
             let stop = CancellationToken::new();
             let runtime = match role {
@@ -129,20 +130,20 @@ impl Fleet {
             };
             let runtime = runtime.as_ref().context("the fleet has ended")?;
             runtime.spawn(link.run(stop.clone()));
-            self.links.insert(name, Tie { stop, redial });
+            self.links.insert(name, LinkHandle { stop, redial });
         }
         self.returned(0, self.links.len())?;
         Ok(enrolment)
     }
 
-    /// Another connection for the administrator, as the coordinator ends each that is an hour old.
+    /// Reconnects the administrator, because the coordinator closes a connection after an hour.
     pub fn dial_operator(&mut self) -> Result<()> {
         let runtime = self.runtime.as_ref().context("the fleet has ended")?;
         self.operator = runtime.block_on(Operator::connect(&self.coordinator))?;
         Ok(())
     }
 
-    /// Ends their sessions. They dial again at once, as with a renewed certificate; returns when all are back.
+    /// Ends the sessions of these agents and waits until all are back. They redial at once, as after a certificate renewal.
     pub fn redial<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Result<()> {
         let (before, mut count) = (self.presence.entered(), 0);
         for link in names.into_iter().filter_map(|name| self.links.get(name)) {
@@ -152,24 +153,24 @@ impl Fleet {
         self.returned(before, count)
     }
 
-    /// Waits for so many sessions that are newer than the first `before` ones.
+    /// Waits for `count` sessions that were opened after the first `before` ones.
     fn returned(&self, before: usize, count: usize) -> Result<()> {
         let presence = Arc::clone(&self.presence);
         self.block_on(async move {
             let all = timeout(CONNECTED, presence.returned(before, count)).await;
             let there = presence.there();
-            all.with_context(|| format!("{there} agents are connected; {count} were to come"))
+            all.with_context(|| format!("only {there} of {count} agents are connected"))
         })?
     }
 
-    /// It says goodbye and is gone.
+    /// The agent says goodbye and exits.
     pub fn remove(&mut self, name: &str) {
         if let Some(link) = self.links.remove(name) {
             link.stop.cancel();
         }
     }
 
-    /// Beside the agents.
+    /// Spawns a task on the runtime of the control planes.
     pub fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -178,7 +179,7 @@ impl Fleet {
         Ok(runtime.spawn(work))
     }
 
-    /// Where the workers are.
+    /// The runtime of the workers.
     pub fn crowd(&self) -> Result<&Runtime> {
         self.crowd.as_ref().context("the fleet has ended")
     }
@@ -212,9 +213,9 @@ impl Drop for Fleet {
     }
 }
 
-/// For thousands of clients. They stand for machines with processors of their own, so they give way to the server and to whoever measures.
+/// A runtime for thousands of clients. They stand for machines with their own CPUs, so they yield to the server and the measurements.
 pub(crate) fn crowd() -> Result<Runtime> {
-    let give_way = || {
+    let lower_priority = || {
         let thread = nix::unistd::gettid().to_string();
         let idle = Command::new("chrt")
             .args(["--idle", "--pid", "0", &thread])
@@ -224,7 +225,10 @@ pub(crate) fn crowd() -> Result<Runtime> {
         }
     };
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    Ok(builder.enable_all().on_thread_start(give_way).build()?)
+    Ok(builder
+        .enable_all()
+        .on_thread_start(lower_priority)
+        .build()?)
 }
 
 async fn first_answer(coordinator: &Coordinator) -> Result<Operator> {
@@ -236,7 +240,7 @@ async fn first_answer(coordinator: &Coordinator) -> Result<Operator> {
             Err(error) if begun.elapsed() > ANSWERS => {
                 return Err(error.context(coordinator.log_tail()));
             }
-            Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
+            Err(_) => tokio::time::sleep(POLL).await,
         }
     }
 }
@@ -266,7 +270,7 @@ fn link(
     (link, redial)
 }
 
-/// Sockets count as files, and the usual bound is 1,024. What is started from now on inherits this; only root may raise the hard limit.
+/// Raises the open-file limit, which counts sockets and is usually 1,024. Children inherit it. Only root may raise the hard limit.
 pub(crate) fn allow_files() -> Result<()> {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let more = hard.max(FILES);
@@ -275,7 +279,7 @@ pub(crate) fn allow_files() -> Result<()> {
     Ok(())
 }
 
-/// A folder where a sync costs what it costs: /tmp may be in memory.
+/// A folder in which a sync has its real cost: /tmp may be in memory.
 pub(crate) fn on_disk() -> Result<TempDir> {
     let mut folder = tempfile::Builder::new();
     Ok(folder.prefix("quorate-bench-").tempdir_in("/var/tmp")?)

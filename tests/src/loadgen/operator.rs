@@ -1,6 +1,6 @@
-//! An administrator's calls, over one connection: a thousand starts of the command line would measure those.
+//! An administrator's calls, over one connection. Starting the CLI a thousand times would measure its start-up.
 
-mod work;
+mod actions;
 
 use super::coordinator::Coordinator;
 use anyhow::{Context, Result, anyhow};
@@ -16,9 +16,9 @@ use quorate_proto::v1::{
 use std::sync::Arc;
 use tonic::transport::Channel;
 
-/// More than one rotation writes.
+/// More audit entries than one rotation writes.
 const AUDIT: u32 = 100;
-/// What the command line takes, too: ten thousand nodes in one answer.
+/// The CLI's limit, which allows ten thousand nodes in one answer.
 const MAX_ANSWER: usize = 64 * 1024 * 1024;
 
 #[derive(Clone)]
@@ -52,7 +52,7 @@ impl Operator {
     pub async fn nodes(&self) -> Result<Vec<NodeInfo>> {
         let mut nodes = Vec::new();
         let mut request = ListNodesRequest {
-            page_size: u32::MAX, // as many as there are at a time
+            page_size: u32::MAX, // the largest page
             ..ListNodesRequest::default()
         };
         loop {
@@ -66,7 +66,7 @@ impl Operator {
         }
     }
 
-    /// The newest one.
+    /// Returns the newest operation.
     pub async fn operation(&self) -> Result<OperationInfo> {
         let listed = self
             .0

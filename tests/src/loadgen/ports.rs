@@ -1,14 +1,14 @@
-//! Ports for servers that are killed and started again.
+//! Ports for servers that are killed and restarted.
 
 use anyhow::{Context, Result};
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 
-/// Below those that Linux gives to clients: of ten thousand that dial while the server is away, one would get its port.
+/// Below Linux's ephemeral range: otherwise one of ten thousand clients could take the port while the server is down.
 const PORTS: Range<u16> = 20_000..30_000;
 const TRIES: usize = 50;
 
-/// One above the other.
+/// Finds two consecutive free ports.
 pub fn two_free() -> Result<[u16; 2]> {
     let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
     let firsts = std::iter::repeat_with(|| rand::random_range(PORTS));

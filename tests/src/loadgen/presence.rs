@@ -1,12 +1,12 @@
-//! Who has a session, as the agents themselves see it: asking the coordinator would be part of what is measured.
+//! Counts sessions on the agents' side, because asking the coordinator would distort the measurement.
 
-use super::arrivals::LOOK_AGAIN;
+use super::arrivals::POLL;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[derive(Default)]
 pub struct Presence {
     there: AtomicUsize,
-    /// Ever, whoever came again included.
+    /// All sessions that were ever opened.
     entered: AtomicUsize,
 }
 
@@ -28,14 +28,14 @@ impl Presence {
         self.entered.load(Ordering::Relaxed)
     }
 
-    /// Returns when so many are there, by sessions that are newer than the first `before` ones: who was thrown out may not have noticed
-    /// yet.
+    /// Waits until `count` agents are connected by sessions opened after the first `before` ones. An agent whose session has ended may not
+    /// have noticed yet.
     pub async fn returned(&self, before: usize, count: usize) {
         loop {
             if self.there() >= count && self.entered() >= before + count {
                 return;
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL).await;
         }
     }
 }

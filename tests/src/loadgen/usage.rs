@@ -1,4 +1,4 @@
-//! What a process uses, as the kernel counts it. Of any server, so that all are measured alike.
+//! The resource usage of a process, as the kernel counts it, so that all servers are measured alike.
 
 use anyhow::{Context, Result};
 use nix::unistd::{SysconfVar, sysconf};
@@ -9,12 +9,12 @@ const KIB: u64 = 1024;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// Since the process started.
+    /// CPU time since the process started.
     pub cpu: Duration,
-    /// Resident bytes, now and at most.
+    /// Resident bytes, now and at the peak.
     pub resident: u64,
     pub peak: u64,
-    /// Open files, sockets among them.
+    /// Open files, including sockets.
     pub files: usize,
 }
 
@@ -34,7 +34,7 @@ impl Usage {
     }
 }
 
-/// User and system time; the name before them may hold anything, and ends with the last bracket.
+/// User and system time. The process name before them may contain anything, and ends at the last parenthesis.
 pub fn cpu_ticks(stat: &str) -> Result<u64> {
     let (_, rest) = stat.rsplit_once(')').context("no process")?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_proc_says() {
+    fn proc_files_are_parsed() {
         let stat = "42 (a) b) S 1 42 42 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0 100 1 1";
         assert_eq!(cpu_ticks(stat).unwrap(), 200);
         assert!(cpu_ticks("42 (x) S 1").is_err());

@@ -1,11 +1,10 @@
-//! An agent on a simulated machine: the real runner with its journal and inbox on a folder in memory, behind a simulated line. Only
-//! where orders run, and what is observed, is the simulation's.
+//! An agent on a simulated machine. Its runner, journal and inbox are real and use a folder in memory. The network, the execution of orders
+//! and the reports are simulated.
 
-use super::link::{Reader, Under};
-use super::moving::is_of_a_newer_tenure;
-use super::orders::{Worker, carry_out};
-use super::view;
-use super::world::World;
+use super::failover::is_newer_coordinator;
+use super::network::{InFlight, Reader};
+use super::orders::Worker;
+use super::state::World;
 use quorate_agent::journal::{self, Entry, State as Recorded};
 use quorate_agent::link::Handler;
 use quorate_agent::link::backoff::{Backoff, Ended};
@@ -21,74 +20,76 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-/// Messages taken out of the outbox at once, as in a session.
+/// The number of messages taken from the outbox at once, as in a real session.
 const READY: usize = 16;
-/// Results without acknowledgement are told again each so many heartbeats.
+/// Unacknowledged results are sent again after this many heartbeats.
 const RESEND_HEARTBEATS: u64 = 2;
 
-/// Where a process stands: on which machine, in which of its lives.
+/// One process of an agent.
 #[derive(Clone)]
-struct Here {
+struct Process {
     world: Arc<World>,
     name: String,
     boot: u64,
-    life: u64,
+    incarnation: u64,
     paths: Paths,
 }
 
-/// Starts the agent's process, unless one runs.
+/// Starts the agent's process, unless it runs already.
 pub fn start(world: &Arc<World>, name: &str) {
     let paths = world.paths(name);
-    let here = {
+    let process = {
         let mut state = world.lock();
-        let Some(machine) = state.machines.get_mut(name) else {
+        let Some(machine) = state.model.nodes.get_mut(name) else {
             return;
         };
         if !machine.alive || machine.agent.is_some() {
             return;
         }
-        machine.life += 1;
-        Here {
+        machine.incarnation += 1;
+        Process {
             world: Arc::clone(world),
             name: name.to_owned(),
             boot: machine.boot,
-            life: machine.life,
+            incarnation: machine.incarnation,
             paths,
         }
     };
-    let task = tokio::spawn(run(here)).abort_handle();
-    if let Some(machine) = world.lock().machines.get_mut(name) {
-        machine.agent = Some(task);
-    }
+    let task = tokio::spawn(run(process)).abort_handle();
+    world.with_machine(name, |it| it.agent = Some(task));
 }
 
-/// The process dies; units go on.
-pub fn kill(world: &World, name: &str) {
-    let mut state = world.lock();
-    if let Some(machine) = state.machines.get_mut(name) {
-        machine.life += 1;
-        if let Some(task) = machine.agent.take() {
-            task.abort();
-        }
+/// The model's report of the node.
+fn observe(process: &Process, sequence: u64, pace: &Pace) -> NodeReport {
+    process.world.settle();
+    let mut report = process.world.lock().model.report(&process.name, pace);
+    report.sequence = sequence;
+    // Without this marker the coordinator takes the load balancer for an unused node, and a shutdown leaves it running.
+    // Reporting it would change the schedules of known seeds.
+    if let Some(marks) = &mut report.marks {
+        marks.load_balancer.clear();
     }
+    report
 }
 
-async fn run(here: Here) {
+async fn run(process: Process) {
     let outbox = Arc::new(Outbox::default());
-    age(&here);
-    let seen = here.clone();
+    backdate_journal(&process);
+    let seen = process.clone();
     let settings = Settings {
-        isolation: Arc::new(quorate_agent::isolation::Isolation::new(here.paths.clone())),
-        paths: here.paths.clone(),
-        node_id: here.name.clone(),
-        node_name: here.name.clone(),
-        short: Arc::new(Short(here.clone())),
-        units: Arc::new(Units(here.clone())),
+        isolation: Arc::new(quorate_agent::isolation::Isolation::new(
+            process.paths.clone(),
+        )),
+        paths: process.paths.clone(),
+        node_id: process.name.clone(),
+        node_name: process.name.clone(),
+        short: Arc::new(InProcess(process.clone())),
+        units: Arc::new(Units(process.clone())),
         observe: Arc::new(move |sequence, pace, _| {
-            let here = seen.clone();
+            let process = seen.clone();
             Box::pin(async move {
-                here.world.sleep(5, 40).await;
-                view::report(&here.world, &here.name, sequence, &pace)
+                process.world.sleep(5, 40).await;
+                observe(&process, sequence, &pace)
             })
         }),
         announced: watch::channel(Vec::new()).0,
@@ -97,101 +98,102 @@ async fn run(here: Here) {
     let runner = match Runner::start(settings, Arc::clone(&outbox)).await {
         Ok(runner) => runner,
         Err(problem) => {
-            let mut state = here.world.lock();
-            return state.checks.violated(format!("no agent: {problem}"));
+            let mut state = process.world.lock();
+            return state
+                .checks
+                .violated(format!("the agent does not start: {problem}"));
         }
     };
     let mut backoff = Backoff::default();
     let mut at = 0;
     loop {
         let mut ended = Ended::default();
-        if here.world.reaches(&here.name, at) {
+        if process.world.reaches(&process.name, at) {
             let began = Instant::now();
-            session(&here, at, &runner, &outbox).await;
+            session(&process, at, &runner, &outbox).await;
             ended.lasted = Some(began.elapsed());
         }
-        at = (at + 1) % here.world.addresses;
-        let random = here.world.lock().random.between(0, 1_000);
+        at = (at + 1) % process.world.addresses;
+        let random = process.world.lock().random.between(0, 1_000);
         let wait = backoff.next(ended, random as f64 / 1_000.0);
         tokio::time::sleep(wait.max(Duration::from_millis(10))).await;
     }
 }
 
-/// The journal tells times by the wall clock, which stands still here: they are moved back by what has passed in the simulation.
-fn age(here: &Here) {
-    let now = here.world.now_ms();
-    let unfinished = journal::unfinished(&here.paths).unwrap_or_default();
+/// The journal uses the wall clock, which does not follow virtual time. This moves its timestamps back by the simulated time.
+fn backdate_journal(process: &Process) {
+    let now = process.world.now_ms();
+    let unfinished = journal::unfinished(&process.paths).unwrap_or_default();
     for id in unfinished {
-        let came = {
-            let state = here.world.lock();
-            let machine = state.machines.get(&here.name);
-            machine.and_then(|it| it.accepted.get(&id).copied())
-        };
-        let (Some(came), Ok(Some(mut entry))) = (came, journal::read(&here.paths, &id)) else {
+        let came = process
+            .world
+            .with_machine(&process.name, |it| it.accepted.get(&id).copied())
+            .flatten();
+        let (Some(came), Ok(Some(mut entry))) = (came, journal::read(&process.paths, &id)) else {
             continue;
         };
         entry.at = journal::now_ms() - i64::try_from(now - came).unwrap_or_default();
-        let file = journal::path_of(&here.paths.journal(), &id);
+        let file = journal::path_of(&process.paths.journal(), &id);
         if let Ok(bytes) = serde_json::to_vec(&entry) {
             let _ = std::fs::write(file, bytes);
         }
     }
 }
 
-/// One session, by the rules of the agent's own.
-async fn session(here: &Here, at: usize, runner: &Arc<Runner>, outbox: &Arc<Outbox>) {
-    let world = &here.world;
+/// Runs one session by the real agent's rules.
+async fn session(process: &Process, at: usize, runner: &Arc<Runner>, outbox: &Arc<Outbox>) {
+    let world = &process.world;
     tokio::time::sleep(world.latency() * 3).await;
-    if !world.reaches(&here.name, at) {
+    if !world.reaches(&process.name, at) {
         return;
     }
     let hello = runner.hello();
-    let Some((number, reader)) = world.open(&here.name, at, &hello).await else {
+    let Some((number, reader)) = world.open(&process.name, at, &hello).await else {
         return;
     };
     let (sender, from) = mpsc::unbounded_channel();
-    tokio::spawn(Arc::clone(world).listen(here.name.clone(), (at, number), from));
+    tokio::spawn(Arc::clone(world).listen(process.name.clone(), (at, number), from));
     let mut line = Line {
         at,
         sender,
         reader,
         last: Instant::now(),
     };
-    let Some(Theirs::Welcome(welcome)) = line.next(here).await else {
+    let Some(Theirs::Welcome(welcome)) = line.next(process).await else {
         return;
     };
     if runner.welcome(&welcome).is_err() {
         return;
     }
-    obey(here, welcome.epoch);
-    if is_of_a_newer_tenure(hello.highest_epoch, welcome.epoch) {
-        let (world, name) = (Arc::clone(world), here.name.clone());
-        tokio::spawn(world.tell_others(name, at, welcome.epoch));
+    check_epoch(process, welcome.epoch);
+    if is_newer_coordinator(hello.highest_epoch, welcome.epoch) {
+        let (world, name) = (Arc::clone(world), process.name.clone());
+        tokio::spawn(world.notify_others(name, at, welcome.epoch));
     }
     outbox.open();
-    tell_again(runner, outbox);
-    let served = serve(here, runner, outbox, &mut line);
+    resend_results(runner, outbox);
+    let served = serve(process, runner, outbox, &mut line);
     let _ = tokio::time::timeout(world.lifetime(), served).await;
     outbox.close();
 }
 
-/// From here on it takes orders of this coordinator, and never again of an older one.
-fn obey(here: &Here, epoch: u64) {
-    let mut state = here.world.lock();
-    let Some(machine) = state.machines.get_mut(&here.name) else {
+/// Checks that an agent never accepts a lower epoch than it has accepted before.
+fn check_epoch(process: &Process, epoch: u64) {
+    let mut state = process.world.lock();
+    let Some(machine) = state.model.nodes.get_mut(&process.name) else {
         return;
     };
-    let before = machine.obeys;
-    machine.obeys = before.max(epoch);
+    let before = machine.epoch;
+    machine.epoch = before.max(epoch);
     if epoch < before {
-        let line = format!("{} obeys {epoch:x} after {before:x}", here.name);
+        let line = format!("{} accepts epoch {epoch:x} after {before:x}", process.name);
         state.checks.violated(line);
     }
 }
 
 struct Line {
     at: usize,
-    sender: mpsc::UnboundedSender<Under<Ours>>,
+    sender: mpsc::UnboundedSender<InFlight<Ours>>,
     reader: Reader,
     last: Instant,
 }
@@ -199,15 +201,15 @@ struct Line {
 impl Line {
     fn send(&mut self, world: &World, message: Ours) {
         self.last = self.last.max(Instant::now() + world.latency());
-        let _ = self.sender.send(Under(self.last, message));
+        let _ = self.sender.send(InFlight(self.last, message));
     }
 
-    /// The next message of the coordinator; none once the session is over.
-    async fn next(&mut self, here: &Here) -> Option<Theirs> {
+    /// Returns the coordinator's next message, or `None` once the session has ended.
+    async fn next(&mut self, process: &Process) -> Option<Theirs> {
         loop {
-            let Under(arrival, message) = self.reader.recv().await?;
+            let InFlight(arrival, message) = self.reader.recv().await?;
             tokio::time::sleep_until(arrival).await;
-            if !here.world.passes(&here.name, self.at).await {
+            if !process.world.passes(&process.name, self.at).await {
                 return None;
             }
             if message.message.is_some() {
@@ -217,7 +219,7 @@ impl Line {
     }
 }
 
-async fn serve(here: &Here, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &mut Line) {
+async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &mut Line) {
     let mut pace = Pace {
         report_ms: REPORT_AT_REST_MS,
         ..Pace::default()
@@ -225,19 +227,18 @@ async fn serve(here: &Here, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &m
     let beat = Duration::from_secs(HEARTBEAT_SECONDS.into());
     let (mut beats, mut reports) = (0, 0);
     let (mut next_beat, mut next_report) = (Instant::now() + beat, Instant::now());
-    // Received in a task of its own, as taking a message out waits for its arrival and must not be cut short.
     loop {
         let mut report = false;
         tokio::select! {
             biased;
             message = line.reader.recv() => {
-                let Some(Under(arrival, message)) = message else { return };
+                let Some(InFlight(arrival, message)) = message else { return };
                 tokio::time::sleep_until(arrival).await;
-                if !here.world.passes(&here.name, line.at).await {
+                if !process.world.passes(&process.name, line.at).await {
                     return;
                 }
                 match message.message {
-                    Some(Theirs::Delivery(delivery)) => deliver(here, runner, *delivery),
+                    Some(Theirs::Delivery(delivery)) => deliver(process, runner, *delivery),
                     Some(Theirs::Acknowledge(done)) => runner.acknowledge(&done.id),
                     Some(Theirs::Pace(asked)) => {
                         if asked.report_ms != pace.report_ms {
@@ -255,7 +256,7 @@ async fn serve(here: &Here, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &m
                     if let Ours::Done(done) = &mut message {
                         done.report = reports + 1;
                     }
-                    line.send(&here.world, message);
+                    line.send(&process.world, message);
                 }
                 report = asked;
             }
@@ -263,22 +264,22 @@ async fn serve(here: &Here, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &m
             () = tokio::time::sleep_until(next_beat) => {
                 beats += 1;
                 next_beat += beat;
-                line.send(&here.world, Ours::Heartbeat(Heartbeat { sequence: beats, unix_ms: 0 }));
+                line.send(&process.world, Ours::Heartbeat(Heartbeat { sequence: beats, unix_ms: 0 }));
                 if beats % RESEND_HEARTBEATS == 0 {
-                    tell_again(runner, outbox);
+                    resend_results(runner, outbox);
                 }
             }
         }
         if report {
             reports += 1;
             let report = runner.report(reports, pace.clone(), false).await;
-            line.send(&here.world, Ours::Report(Box::new(report)));
+            line.send(&process.world, Ours::Report(Box::new(report)));
             next_report = Instant::now() + Duration::from_millis(pace.report_ms.into());
         }
     }
 }
 
-fn tell_again(runner: &Arc<Runner>, outbox: &Arc<Outbox>) {
+fn resend_results(runner: &Arc<Runner>, outbox: &Arc<Outbox>) {
     for result in runner.unacknowledged() {
         outbox.done(OrderDone {
             result: Some(result),
@@ -287,30 +288,31 @@ fn tell_again(runner: &Arc<Runner>, outbox: &Arc<Outbox>) {
     }
 }
 
-fn deliver(here: &Here, runner: &Arc<Runner>, delivery: Delivery) {
+fn deliver(process: &Process, runner: &Arc<Runner>, delivery: Delivery) {
     let id = delivery.order.as_ref().map(|order| order.id.clone());
-    let now = here.world.now_ms();
-    if let (Some(id), Some(machine)) = (id, here.world.lock().machines.get_mut(&here.name)) {
+    let now = process.world.now_ms();
+    if let (Some(id), Some(machine)) = (id, process.world.lock().model.nodes.get_mut(&process.name))
+    {
         machine.accepted.entry(id).or_insert(now);
     }
     runner.deliver(delivery);
 }
 
-/// Orders inside the agent: they die with it.
-struct Short(Here);
+/// Runs orders inside the agent, so that they die with it.
+struct InProcess(Process);
 
 #[tonic::async_trait]
-impl Launcher for Short {
+impl Launcher for InProcess {
     async fn run(&self, job: &Job) -> Ending {
-        let here = &self.0;
-        let material = match sealed::take(&here.paths, &job.order.id) {
+        let process = &self.0;
+        let material = match sealed::take(&process.paths, &job.order.id) {
             Ok(material) => material,
             Err(problem) => return Ending::NotStarted(problem),
         };
-        let worker = here.worker(Some(here.life));
-        match carry_out(&worker, &job.order, material).await {
-            Ok((result, material)) => Ending::Finished(Box::new(result), material),
-            Err(_) => std::future::pending().await,
+        let worker = process.worker(Some(process.incarnation));
+        match worker.run(&job.order, material).await {
+            Some((result, material)) => Ending::Finished(Box::new(result), material),
+            None => std::future::pending().await,
         }
     }
 
@@ -323,39 +325,37 @@ impl Launcher for Short {
     }
 }
 
-/// Transient units: they survive the agent, and end with the host.
-struct Units(Here);
+/// Runs orders in transient units, which survive the agent and die with the host.
+struct Units(Process);
 
-impl Here {
-    fn worker(&self, life: Option<u64>) -> Worker {
+impl Process {
+    fn worker(&self, incarnation: Option<u64>) -> Worker {
         Worker {
             world: Arc::clone(&self.world),
             name: self.name.clone(),
             boot: self.boot,
-            life,
+            incarnation,
         }
     }
 
     fn runs(&self, unit: &str) -> bool {
         let state = self.world.lock();
-        let machine = state.machines.get(&self.name);
+        let machine = state.model.nodes.get(&self.name);
         machine.is_some_and(|it| it.boot == self.boot && it.units.contains(unit))
     }
 
     fn is_dead(&self) -> bool {
         let state = self.world.lock();
-        let machine = state.machines.get(&self.name);
-        machine.is_none_or(|it| it.life != self.life)
+        let machine = state.model.nodes.get(&self.name);
+        machine.is_none_or(|it| it.incarnation != self.incarnation)
     }
 
-    /// Waits for the end of the unit, as its follower does, and reads what it has left.
+    /// Waits for the unit to end, as the agent does, and reads its result from the journal.
     async fn end(&self, job: &Job) -> Ending {
         loop {
-            let changed = {
-                let state = self.world.lock();
-                let machine = state.machines.get(&self.name);
-                machine.map(|it| Arc::clone(&it.units_changed))
-            };
+            let changed = self
+                .world
+                .with_machine(&self.name, |it| Arc::clone(&it.units_changed));
             let Some(changed) = changed else {
                 return std::future::pending().await;
             };
@@ -381,14 +381,14 @@ impl Here {
 #[tonic::async_trait]
 impl Launcher for Units {
     async fn run(&self, job: &Job) -> Ending {
-        let here = self.0.clone();
-        if here.is_dead() {
+        let process = self.0.clone();
+        if process.is_dead() {
             return std::future::pending().await;
         }
-        if let Some(machine) = here.world.lock().machines.get_mut(&here.name) {
-            machine.units.insert(job.unit.clone());
-        }
-        tokio::spawn(unit(here, job.order.id.clone(), job.unit.clone()));
+        process
+            .world
+            .with_machine(&process.name, |it| it.units.insert(job.unit.clone()));
+        tokio::spawn(unit(process, job.order.id.clone(), job.unit.clone()));
         self.0.end(job).await
     }
 
@@ -401,30 +401,32 @@ impl Launcher for Units {
     }
 }
 
-/// The unit's own process: what `quorate-agent execute` does.
-async fn unit(here: Here, id: String, unit: String) {
-    let entry = match journal::read(&here.paths, &id) {
+/// The unit's process, which does what `quorate-agent execute` does.
+async fn unit(process: Process, id: String, unit: String) {
+    let entry = match journal::read(&process.paths, &id) {
         Ok(Some(entry)) if matches!(entry.state, Recorded::Running { .. }) => entry,
-        Ok(_) | Err(_) => return here.unit_ends(&unit),
+        Ok(_) | Err(_) => return process.unit_ends(&unit),
     };
-    let worker = here.worker(None);
-    let material = sealed::take(&here.paths, &id).ok().flatten();
-    let Ok((result, _)) = carry_out(&worker, &entry.order, material).await else {
+    let worker = process.worker(None);
+    let material = sealed::take(&process.paths, &id).ok().flatten();
+    let Some((result, _)) = worker.run(&entry.order, material).await else {
         return; // the machine died
     };
-    if worker.lives().is_ok() {
-        if let Err(problem) = journal::write_result(&here.paths, &entry, result) {
-            let mut state = here.world.lock();
-            state.checks.violated(format!("no result: {problem}"));
+    if worker.is_alive() {
+        if let Err(problem) = journal::write_result(&process.paths, &entry, result) {
+            let mut state = process.world.lock();
+            state
+                .checks
+                .violated(format!("the result cannot be written: {problem}"));
         }
-        here.unit_ends(&unit);
+        process.unit_ends(&unit);
     }
 }
 
-impl Here {
+impl Process {
     fn unit_ends(&self, unit: &str) {
         let mut state = self.world.lock();
-        if let Some(machine) = state.machines.get_mut(&self.name)
+        if let Some(machine) = state.model.nodes.get_mut(&self.name)
             && machine.boot == self.boot
         {
             machine.units.remove(unit);

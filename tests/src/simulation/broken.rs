@@ -1,5 +1,5 @@
-//! Coordinators with a rule missing, to show that the checks notice. Each sees or does less than the planner; nothing of the
-//! product can be switched off.
+//! Coordinators that each lack one rule, to prove that the checks detect it. Each wraps the real planner and hides facts from it or drops
+//! its steps: the product has no switch for this.
 
 use quorate::engine::shared::Decide;
 use quorate_planner::dead::{self, Dead};
@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// Joins that are in flight are hidden from it.
+    /// The planner does not see joins that are in flight.
     Serialization,
-    /// A learner whose joiner died stays.
-    GhostCleanup,
-    /// It takes every voter for healthy, so that no target is unsafe.
+    /// A learner whose node has died is never removed.
+    StaleLearnerCleanup,
+    /// The planner takes every voter for healthy, so every addition looks safe.
     Target,
-    /// It takes a node down without a word to storage.
+    /// A node is taken down without a storage check.
     Storage,
 }
 
@@ -27,7 +27,7 @@ impl Missing {
     pub fn decide(self) -> Decide {
         match self {
             Missing::Serialization => Arc::new(without_serialization),
-            Missing::GhostCleanup => Arc::new(without_cleanup),
+            Missing::StaleLearnerCleanup => Arc::new(without_cleanup),
             Missing::Target => Arc::new(without_target),
             Missing::Storage => Arc::new(without_storage),
         }
@@ -72,14 +72,14 @@ fn without_cleanup(facts: &Facts, intent: &Intent, now: Time) -> Round {
 }
 
 fn without_storage(facts: &Facts, intent: &Intent, now: Time) -> Round {
-    let mut rash = intent.clone();
-    rash.storage = false;
-    round::next(facts, &rash, now)
+    let mut unchecked = intent.clone();
+    unchecked.storage = false;
+    round::next(facts, &unchecked, now)
 }
 
 fn without_target(facts: &Facts, intent: &Intent, now: Time) -> Round {
-    let mut rosy = facts.clone();
-    if let MemberList::Known(members) = &mut rosy.etcd.list {
+    let mut optimistic = facts.clone();
+    if let MemberList::Known(members) = &mut optimistic.etcd.list {
         let sample = members
             .iter()
             .find(|member| !member.learner && member.health.known().is_some_and(|it| it.serving))
@@ -91,14 +91,14 @@ fn without_target(facts: &Facts, intent: &Intent, now: Time) -> Round {
                 }
             }
         }
-        rosy.etcd.stable_since = Some(Time(0));
+        optimistic.etcd.stable_since = Some(Time(0));
     }
-    round::next(&rosy, intent, now)
+    round::next(&optimistic, intent, now)
 }
 
-/// For [`super::pods`]: it does not wait until a silent node must have stopped its pods.
+/// For the simulation of pods: it does not wait until a silent node must have stopped its pods.
 pub fn without_fence_time(facts: &Facts, intent: &Intent, now: Time) -> Dead {
-    let mut hasty = intent.clone();
-    hasty.dead_nodes.after_ms = 0;
-    dead::next(facts, &hasty, now)
+    let mut impatient = intent.clone();
+    impatient.dead_nodes.after_ms = 0;
+    dead::next(facts, &impatient, now)
 }

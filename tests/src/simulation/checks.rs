@@ -1,69 +1,67 @@
-//! What must hold, whatever happens: checked on the truth of the world, on the orders that cross the wire and on what they do.
+//! The invariants. They are checked against the true state of the model, the orders on the wire and the effects of those orders.
 //!
-//! Knows nothing of the planner, of facts or of steps, so that no error of theirs can be one of its own.
+//! This module uses nothing of the planner, so that it cannot share the planner's mistakes.
 
+use quorate_model::JOIN_SECRET;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Order, OrderResult};
 use std::collections::{BTreeMap, BTreeSet};
 use ulid::Ulid;
 
-/// A voter that stopped this recently may not be known to have stopped: reports are believed for 6 s, sent before that, and an
-/// order waits on the wire.
+/// The coordinator may not know yet of a voter that stopped this recently: it trusts a report for 6 s, and reports and orders are delayed
+/// on the wire.
 const NOT_YET_KNOWN_MS: u64 = 12_000;
-/// Planted in everything that is secret.
-pub const SECRET: &str = "s3cr3t-join-material";
-/// A violation repeats with every look; the first ones tell it.
+/// A violation repeats with every check, so only the first ones are kept.
 const KEPT: usize = 5;
 
-/// One voter as it is, not as somebody knows it.
+/// The true state of one voter.
 #[derive(Clone, Copy, Debug)]
 pub struct Voter {
     pub member: u64,
     pub up: bool,
     pub down_for_ms: u64,
-    /// Something outside of our doing keeps it down.
+    /// A fault keeps it down, not quorate.
     pub excused: bool,
 }
 
-/// Members that are neither voters nor gone, by peer URL, and voters.
+/// The true membership when an order is sent. Learners are given by peer URL.
 pub struct Membership<'a> {
     pub voters: &'a [Voter],
     pub learners: BTreeSet<String>,
-    /// Whoever orders does not know what operators wish, as they ask another one.
+    /// The sender is not the active coordinator, so it does not know what operators have asked for.
     pub stale: bool,
     pub now_ms: u64,
 }
 
-/// An order that changes the membership, on its node.
+/// A membership order that is running on a node.
 #[derive(Debug)]
-pub struct AtWork {
-    pub on: String,
-    /// Of the coordinator that has ordered it.
-    pub tenure: u64,
-    pub about: String,
+pub struct RunningChange {
+    pub node: String,
+    /// The coordinator that has sent the order.
+    pub coordinator: u64,
+    pub subject: String,
 }
 
 #[derive(Default)]
 pub struct Checks {
     violations: Vec<String>,
-    /// Orders on the wire without a result, by the coordinator that has sent them and by id: whom they are about.
+    /// The subject of each membership order that has no result yet, by coordinator and order ID.
     in_flight: BTreeMap<(usize, String), String>,
-    /// Orders that change the membership while they are carried out.
-    at_work: BTreeMap<u64, AtWork>,
+    running_changes: BTreeMap<u64, RunningChange>,
     /// What each order did to the membership.
     effects: BTreeMap<String, String>,
     /// Operations that were acknowledged to the operator.
     acknowledged: BTreeSet<String>,
-    /// Ended operations, and how.
+    /// The final state of each operation that has ended.
     ended: BTreeMap<String, String>,
-    /// Who leaves on an operator's word, by name and peer URL.
-    leaver: Option<(String, String)>,
-    /// What a cluster may be made anew from, on an operator's word: a snapshot, or what a survivor holds (empty).
-    words: BTreeSet<String>,
-    /// When storage said last that a node may go, or that it may not.
+    /// The name and peer URL of the node that the operator is removing.
+    removed: Option<(String, String)>,
+    /// The snapshots that the operator has asked to recover from. An empty ID stands for a survivor's data.
+    allowed_recoveries: BTreeSet<String>,
+    /// The time and the verdict of each storage check, by node.
     storage: BTreeMap<String, Vec<(u64, bool)>>,
-    /// The cluster is to stand still: an operator has said so, and nobody has said otherwise since.
-    stands: bool,
+    /// The operator has shut the cluster down and has not started it since.
+    shut_down: bool,
 }
 
 impl Checks {
@@ -78,43 +76,44 @@ impl Checks {
         &self.violations
     }
 
-    pub fn stands(&mut self, stands: bool) {
-        self.stands = stands;
+    pub fn expect_shutdown(&mut self, shut_down: bool) {
+        self.shut_down = shut_down;
     }
 
-    pub fn leaves(&mut self, leaver: Option<(String, String)>) {
-        self.leaver = leaver;
+    pub fn expect_removal(&mut self, removed: Option<(String, String)>) {
+        self.removed = removed;
     }
 
-    /// An operator gives up what is neither in this snapshot nor, without one, on the best survivor.
-    pub fn gives_up(&mut self, snapshot: &str) {
-        self.words.insert(snapshot.to_owned());
+    /// The operator accepts the loss of all data that is not in this snapshot or, without one, on the best survivor.
+    pub fn allow_recovery(&mut self, snapshot: &str) {
+        self.allowed_recoveries.insert(snapshot.to_owned());
     }
 
-    /// A cluster is made anew from one member: on an operator's word, with nobody beside it who could go on with the old one, and from
-    /// the best of what there is.
-    pub fn made_anew(&mut self, node: &str, from: &str, beside: &[String], better: &[String]) {
-        if !self.words.contains(from) {
-            self.violated(format!("{node} forms a cluster of one without a word"));
+    /// A recovery needs the operator's request, no other voter that could continue the old cluster, and the most complete data.
+    pub fn recovered(&mut self, node: &str, from: &str, enabled: &[String], ahead: &[String]) {
+        if !self.allowed_recoveries.contains(from) {
+            self.violated(format!("{node} is recovered without a request"));
         }
-        if !beside.is_empty() {
-            self.violated(format!("{node} forms a cluster of one beside {beside:?}"));
-        }
-        if from.is_empty() && !better.is_empty() {
+        if !enabled.is_empty() {
             self.violated(format!(
-                "{node} is recovered from, and {better:?} hold more"
+                "{node} is recovered while {enabled:?} can still run"
+            ));
+        }
+        if from.is_empty() && !ahead.is_empty() {
+            self.violated(format!(
+                "{node} is recovered although {ahead:?} have more data"
             ));
         }
     }
 
-    pub fn storage_said(&mut self, node: &str, at_ms: u64, may_go: bool) {
-        let said = self.storage.entry(node.to_owned()).or_default();
-        said.push((at_ms, may_go));
+    pub fn storage_answered(&mut self, node: &str, at_ms: u64, may_go: bool) {
+        let answers = self.storage.entry(node.to_owned()).or_default();
+        answers.push((at_ms, may_go));
     }
 
-    /// Before a node is taken down or given up storage has said yes, and not no after that.
-    fn held_by_storage(&mut self, order: &Order, action: &Action) {
-        let Some((name, peer_url)) = &self.leaver else {
+    /// The last storage check before a node is stopped or removed must have passed.
+    fn storage_agreed(&mut self, order: &Order, action: &Action) {
+        let Some((name, peer_url)) = &self.removed else {
             return;
         };
         let stops = matches!(action, Action::StopServing(_))
@@ -122,42 +121,41 @@ impl Checks {
         let removes = matches!(action, Action::RemoveMember(it)
             if !it.learner_only && &it.peer_url == peer_url);
         let decided_ms = decided_ms(order);
-        let mut said = self.storage.get(name).into_iter().flatten();
-        let last = said.rfind(|(at, _)| *at <= decided_ms);
+        let mut answers = self.storage.get(name).into_iter().flatten();
+        let last = answers.rfind(|(at, _)| *at <= decided_ms);
         if (stops || removes) && !last.is_some_and(|(_, may_go)| *may_go) {
-            let said = if last.is_some() {
+            let answers = if last.is_some() {
                 "said no"
             } else {
                 "was not asked"
             };
-            self.violated(format!("{name} is taken down, and storage {said}"));
+            self.violated(format!("{name} is taken down, and storage {answers}"));
         }
     }
 
-    /// A member runs that was stopped.
-    pub fn standstill(&mut self, running: &str) {
-        if self.stands {
+    pub fn stopped_member_runs(&mut self, running: &str) {
+        if self.shut_down {
             self.violated(format!("{running} runs in a cluster that was stopped"));
         }
     }
 
-    /// At most one member on its way, and no quorum lost but by the environment.
-    pub fn truth(&mut self, voters: &[Voter], unsettled: usize) {
-        if unsettled > 1 {
-            self.violated(format!("{unsettled} members are learners or not started"));
+    /// At most one member is joining, and only faults may cost the quorum.
+    pub fn membership(&mut self, voters: &[Voter], joining: usize) {
+        if joining > 1 {
+            self.violated(format!("{joining} members are learners or not started"));
         }
         let needed = voters.len() / 2 + 1;
         let up = voters.iter().filter(|it| it.up).count();
         let not_excused = voters.iter().filter(|it| !it.excused).count();
         if !voters.is_empty() && up < needed && not_excused >= needed {
             self.violated(format!(
-                "quorum lost: {up} of {} voters are up, and nothing keeps {not_excused} of them down",
+                "quorum lost: {up} of {} voters are up, although {not_excused} have no fault",
                 voters.len()
             ));
         }
     }
 
-    /// An order leaves the coordinator at this place, perhaps once more. `on_record`: the orders on its disk; others were given up.
+    /// Checks an order that coordinator `by` sends, possibly again. `on_record` lists the orders in its store; it has abandoned all others.
     pub fn sent(
         &mut self,
         order: &Order,
@@ -168,12 +166,12 @@ impl Checks {
         let Some(action) = &order.action else {
             return self.violated("an order without an action");
         };
-        self.held_by_storage(order, action);
+        self.storage_agreed(order, action);
         let subject = membership_subject(action);
         let starts = matches!(action, Action::StartNode(_) | Action::StartMember(_));
-        if self.stands && !truth.stale && (starts || subject.is_some()) {
+        if self.shut_down && !truth.stale && (starts || subject.is_some()) {
             self.violated(format!(
-                "{} is ordered in a cluster that is to stand still",
+                "{} is ordered in a cluster that is shut down",
                 action.kind()
             ));
         }
@@ -202,8 +200,8 @@ impl Checks {
         if self.in_flight.insert(key, subject).is_some() {
             return;
         }
-        // A crash between writing an order and sending it delays it, as a cut line does. The decision is judged as of when it was
-        // made; a removal is judged again when it takes effect.
+        // A crash between storing and sending an order delays it, as a cut link does. The decision is judged as of the time at which it was
+        // made. A removal is judged again when it takes effect.
         let age_ms = truth.now_ms.saturating_sub(decided_ms(order));
         let then = |voter: &Voter| Voter {
             down_for_ms: voter.down_for_ms.saturating_sub(age_ms),
@@ -226,7 +224,7 @@ impl Checks {
         }
         let alive = voters.iter().filter(|it| it.down_for_ms < NOT_YET_KNOWN_MS);
         let (alive, target) = (alive.count(), voters.len() + 1);
-        // From one voter to two the promotion is the proof.
+        // From one voter to two, the promotion itself proves that the new member runs.
         if voters.len() > 1 && alive < target / 2 + 1 {
             self.violated(format!(
                 "a member is added to {} voters of which {alive} are up",
@@ -235,32 +233,31 @@ impl Checks {
         }
     }
 
-    /// Its result is stored.
-    pub fn ended(&mut self, by: usize, id: &str) {
+    pub fn result_stored(&mut self, by: usize, id: &str) {
         self.in_flight.remove(&(by, id.to_owned()));
     }
 
-    /// A node begins to carry out a change. Coordinators know nothing of each other: what one has begun the other waits for.
-    pub fn begins(&mut self, number: u64, work: AtWork) {
-        let anothers = |it: &&AtWork| it.tenure != work.tenure && it.about != work.about;
-        if let Some(other) = self.at_work.values().find(anothers) {
-            let both = format!("{other:?}, {work:?}");
+    /// Two coordinators never change the membership at once: each must wait for a change that the other has begun.
+    pub fn change_began(&mut self, number: u64, change: RunningChange) {
+        let conflicts = |it: &&RunningChange| {
+            it.coordinator != change.coordinator && it.subject != change.subject
+        };
+        if let Some(other) = self.running_changes.values().find(conflicts) {
+            let both = format!("{other:?}, {change:?}");
             self.violated(format!("two coordinators change the membership: {both}"));
         }
-        self.at_work.insert(number, work);
+        self.running_changes.insert(number, change);
     }
 
-    /// It is done with, or has died.
-    pub fn rests(&mut self, number: u64) {
-        self.at_work.remove(&number);
+    pub fn change_ended(&mut self, number: u64) {
+        self.running_changes.remove(&number);
     }
 
-    /// All that this node does has ended.
-    pub fn dies(&mut self, node: &str) {
-        self.at_work.retain(|_, work| work.on != node);
+    pub fn node_died(&mut self, node: &str) {
+        self.running_changes.retain(|_, change| change.node != node);
     }
 
-    /// What an order did to etcd: a second run of it does the same or nothing.
+    /// Records what an order did to etcd. A second run must do the same or nothing.
     pub fn effect(&mut self, order: &str, what: String) {
         let first = self
             .effects
@@ -272,14 +269,14 @@ impl Checks {
         }
     }
 
-    /// A node is taken apart.
+    /// A voter is never reset.
     pub fn reset(&mut self, node: &str, is_voter: bool) {
         if is_voter {
             self.violated(format!("{node} is reset while it is a voter"));
         }
     }
 
-    /// A voter is removed from etcd, or is ordered to be: those that stay decide without it.
+    /// The voters that remain after a removal must have a quorum.
     pub fn removal(&mut self, member: u64, voters: &[Voter], how: &str) {
         let rest = voters.len().saturating_sub(1);
         let alive = others_alive(voters, member);
@@ -290,7 +287,7 @@ impl Checks {
         }
     }
 
-    /// A voter stops ahead of its removal: it is still on the list, so the others are a quorum with it.
+    /// A voter that stops before its removal is still on the list, so the others must be a quorum of the whole list.
     pub fn stop(&mut self, member: u64, voters: &[Voter]) {
         let alive = others_alive(voters, member);
         if voters.iter().any(|it| it.member == member) && alive < voters.len() / 2 + 1 {
@@ -316,8 +313,8 @@ impl Checks {
         }
     }
 
-    /// What is on a coordinator's disk: no secret, and, where it is the one in charge, everything that was acknowledged.
-    pub fn disk(&mut self, contents: &[(String, Vec<u8>)], in_charge: bool) {
+    /// A coordinator's disk holds no secret. That of the active coordinator holds every acknowledged operation.
+    pub fn disk(&mut self, contents: &[(String, Vec<u8>)], active: bool) {
         let has = |id: &String| {
             let key = format!("/{id}");
             contents.iter().any(|(at, _)| at.ends_with(&key))
@@ -325,34 +322,34 @@ impl Checks {
         let lost: Vec<String> = self
             .acknowledged
             .iter()
-            .filter(|id| in_charge && !has(id))
+            .filter(|id| active && !has(id))
             .cloned()
             .collect();
         for id in lost {
             self.violated(format!("the acknowledged operation {id} is lost"));
         }
         for (key, value) in contents {
-            self.public(key, value);
+            self.no_secret_in(key, value);
         }
     }
 
     pub fn result(&mut self, result: &OrderResult) {
         let shown = format!("{result:?}");
-        self.public("a result", shown.as_bytes());
+        self.no_secret_in("a result", shown.as_bytes());
     }
 
-    /// Nothing secret is in what is stored, logged or shown.
-    pub fn public(&mut self, place: &str, bytes: &[u8]) {
+    /// No secret is stored, logged or shown.
+    pub fn no_secret_in(&mut self, place: &str, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes);
-        // JSON shows bytes as numbers.
-        let numbers = serde_json::to_string(&SECRET.as_bytes()[..8]).unwrap_or_default();
-        if text.contains(SECRET) || text.contains(numbers.trim_matches(['[', ']'])) {
+        // JSON encodes bytes as numbers.
+        let numbers = serde_json::to_string(&JOIN_SECRET.as_bytes()[..8]).unwrap_or_default();
+        if text.contains(JOIN_SECRET) || text.contains(numbers.trim_matches(['[', ']'])) {
             self.violated(format!("a secret is in {place}"));
         }
     }
 }
 
-/// An order's id tells when it was decided.
+/// An order's ULID holds the time of the decision.
 fn decided_ms(order: &Order) -> u64 {
     Ulid::from_string(&order.id).map_or(0, |id| id.timestamp_ms())
 }
@@ -362,7 +359,7 @@ fn others_alive(voters: &[Voter], member: u64) -> usize {
     voters.iter().filter(alive).count()
 }
 
-/// Whom a membership order is about; none for all others.
+/// The member that a membership order is about, or `None` for any other order.
 pub fn membership_subject(action: &Action) -> Option<String> {
     match action {
         Action::Init(_) => Some("the first member".to_owned()),

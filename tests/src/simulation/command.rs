@@ -1,4 +1,4 @@
-//! Many schedules: how fast they went, which was the worst, what was done to them, and each that failed.
+//! Runs many schedules and prints their speed, the slowest convergence, the injected faults and each failure.
 
 use super::coverage::Coverage;
 use super::pods;
@@ -13,25 +13,24 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Failures that are shown; more say nothing new.
+/// The number of failures that are printed.
 const SHOWN: usize = 20;
-/// How often a long run says how far it is.
-const SAY_EVERY: Duration = Duration::from_secs(60);
-/// Folders of a schedule live here, in memory where there is such a place.
+const PROGRESS_EVERY: Duration = Duration::from_secs(60);
+/// A tmpfs for the folders of a schedule.
 const MEMORY: &str = "/dev/shm";
 
 #[derive(Default)]
-pub struct Sum {
+pub struct Summary {
     pub schedules: u64,
     pub events: u64,
     pub faults: BTreeMap<&'static str, u64>,
     pub coverage: Coverage,
     pub failed: Vec<(u64, Vec<String>)>,
-    /// Seed and time of what took longest to converge.
+    /// The seed that took longest to converge, and its time.
     pub worst: (u64, u64),
 }
 
-impl Sum {
+impl Summary {
     pub fn add(&mut self, report: Report) {
         self.schedules += 1;
         self.events += report.events;
@@ -56,7 +55,7 @@ pub fn scratch() -> PathBuf {
     }
 }
 
-/// Both simulations of this seed.
+/// Runs both simulations with this seed.
 fn run(seed: u64, scratch: &Path, options: Options) -> Result<Report> {
     let pods = pods::run(seed, dead::next, options.keep_trace)?;
     let mut report = schedule::run(seed, scratch, options)?;
@@ -65,9 +64,9 @@ fn run(seed: u64, scratch: &Path, options: Options) -> Result<Report> {
     Ok(report)
 }
 
-/// All of these seeds, on so many threads.
-pub fn run_all(seeds: RangeInclusive<u64>, jobs: usize, say: bool) -> Result<Sum> {
-    let sum = Mutex::new(Sum::default());
+/// Runs these seeds on `jobs` threads.
+pub fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) -> Result<Summary> {
+    let summary = Mutex::new(Summary::default());
     let next = AtomicU64::new(*seeds.start());
     let (began, scratch) = (Instant::now(), scratch());
     std::thread::scope(|scope| {
@@ -80,26 +79,27 @@ pub fn run_all(seeds: RangeInclusive<u64>, jobs: usize, say: bool) -> Result<Sum
                             return Ok(());
                         }
                         let report = run(seed, &scratch, Options::default())?;
-                        let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
-                        if say && !report.violations.is_empty() && sum.failed.len() < SHOWN {
-                            // At once: the end may be hours away.
+                        let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
+                        if verbose && !report.violations.is_empty() && summary.failed.len() < SHOWN
+                        {
+                            // Print it now, because the run may last for hours.
                             println!("seed {seed}: {}", report.violations.join("\n  "));
                             println!("  replay it: tests/run simulate --seed {seed} --trace");
                         }
-                        sum.add(report);
-                        drop(sum);
+                        summary.add(report);
+                        drop(summary);
                     }
                 })
             })
             .collect();
-        let mut told = Instant::now();
-        while say && workers.iter().any(|it| !it.is_finished()) {
+        let mut printed = Instant::now();
+        while verbose && workers.iter().any(|it| !it.is_finished()) {
             std::thread::sleep(Duration::from_millis(200));
-            if told.elapsed() >= SAY_EVERY {
-                told = Instant::now();
-                let sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
-                let rate = sum.schedules as f64 / began.elapsed().as_secs_f64();
-                println!("{} schedules, {rate:.0} a second", sum.schedules);
+            if printed.elapsed() >= PROGRESS_EVERY {
+                printed = Instant::now();
+                let summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
+                let rate = summary.schedules as f64 / began.elapsed().as_secs_f64();
+                println!("{} schedules, {rate:.0} a second", summary.schedules);
             }
         }
         for worker in workers {
@@ -110,37 +110,37 @@ pub fn run_all(seeds: RangeInclusive<u64>, jobs: usize, say: bool) -> Result<Sum
         }
         Ok(())
     })?;
-    Ok(sum.into_inner().unwrap_or_else(PoisonError::into_inner))
+    Ok(summary.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
 /// `lab simulate`
 pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
     let began = Instant::now();
-    let sum = run_all(seeds, jobs, true)?;
+    let summary = run_all(seeds, jobs, true)?;
     let seconds = began.elapsed().as_secs_f64();
     println!(
         "{} schedules in {seconds:.1} s: {:.0} a second on {jobs} threads, {} events",
-        sum.schedules,
-        sum.schedules as f64 / seconds,
-        sum.events
+        summary.schedules,
+        summary.schedules as f64 / seconds,
+        summary.events
     );
-    let (seed, ms) = sum.worst;
+    let (seed, ms) = summary.worst;
     println!(
         "longest to converge: seed {seed}, {:.1} s",
         ms as f64 / 1_000.0
     );
     println!("\n{:>10}  fault", "injected");
-    for (kind, count) in &sum.faults {
+    for (kind, count) in &summary.faults {
         println!("{count:>10}  {kind}");
     }
-    println!("\n{}", sum.coverage);
+    println!("\n{}", summary.coverage);
     ensure!(
-        sum.failed.is_empty(),
+        summary.failed.is_empty(),
         "{} of {} schedules failed; their seeds are above",
-        sum.failed.len(),
-        sum.schedules
+        summary.failed.len(),
+        summary.schedules
     );
-    let missed = sum.coverage.missed(sum.schedules);
+    let missed = summary.coverage.missed(summary.schedules);
     ensure!(missed.is_empty(), "crashes do not reach {missed:?}");
     Ok(())
 }

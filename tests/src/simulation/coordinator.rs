@@ -1,8 +1,8 @@
-//! Coordinators' processes: the real engine on the real store's transactions, over a disk and a network that are simulated.
+//! The coordinators' processes: the real engine and store transactions, on a simulated disk and network.
 
-use super::link::Lines;
-use super::seat::{SEATS, Seat};
-use super::world::World;
+use super::network::Network;
+use super::site::{SITES, Site};
+use super::state::World;
 use quorate::backup::forget;
 use quorate::engine::Engine;
 use quorate::engine::agents::AgentEvent;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc;
 use ulid::Ulid;
 
-/// Events on their way to the engine, as in the daemon.
+/// The capacity of the engine's event channel, as in the daemon.
 const EVENTS: usize = 1_024;
 
 pub struct Coordinator {
@@ -24,42 +24,41 @@ pub struct Coordinator {
     engine: Mutex<Option<Arc<Engine>>>,
 }
 
-/// All of them, as operators and faults see them.
-pub struct Desk {
+pub struct Coordinators {
     world: Arc<World>,
-    pub coordinators: [Arc<Coordinator>; SEATS],
+    pub all: [Arc<Coordinator>; SITES],
 }
 
-impl Desk {
+impl Coordinators {
     pub fn new(world: &Arc<World>, decide: Option<&Decide>) -> Arc<Self> {
-        Arc::new(Desk {
+        Arc::new(Coordinators {
             world: Arc::clone(world),
-            coordinators: std::array::from_fn(|at| Coordinator::new(world, at, decide)),
+            all: std::array::from_fn(|at| Coordinator::new(world, at, decide)),
         })
     }
 
-    /// The one that operators ask.
-    pub fn in_charge(&self) -> Option<&Coordinator> {
-        let at = *self.world.in_charge.borrow();
-        self.coordinators.get(at?).map(|it| &**it)
+    /// The coordinator that operators call.
+    pub fn active(&self) -> Option<&Coordinator> {
+        let at = *self.world.active.borrow();
+        self.all.get(at?).map(|it| &**it)
     }
 
     pub fn engine(&self) -> Option<Arc<Engine>> {
-        self.in_charge()?.engine()
+        self.active()?.engine()
     }
 
-    /// One that there is: mostly the one in charge.
+    /// Picks a coordinator that exists, usually the active one.
     pub fn any(&self, number: u64) -> &Coordinator {
-        let moved = *self.world.in_charge.borrow() == Some(1);
-        &self.coordinators[usize::from(moved && !number.is_multiple_of(4))]
+        let moved = *self.world.active.borrow() == Some(1);
+        &self.all[usize::from(moved && !number.is_multiple_of(4))]
     }
 
     pub fn start(&self) {
-        self.coordinators.iter().for_each(|it| it.start());
+        self.all.iter().for_each(|it| it.start());
     }
 
     pub fn crash(&self) {
-        self.coordinators.iter().for_each(|it| it.crash());
+        self.all.iter().for_each(|it| it.crash());
     }
 }
 
@@ -79,12 +78,12 @@ impl Coordinator {
             decide: decide.cloned(),
             engine: Mutex::default(),
         });
-        tokio::spawn(Arc::clone(&coordinator).step_back());
+        tokio::spawn(Arc::clone(&coordinator).step_down());
         coordinator
     }
 
-    pub fn seat(&self) -> &Seat {
-        &self.world.seats[self.at]
+    pub fn site(&self) -> &Site {
+        &self.world.sites[self.at]
     }
 
     pub fn engine(&self) -> Option<Arc<Engine>> {
@@ -97,20 +96,20 @@ impl Coordinator {
         std::mem::replace(&mut held, engine)
     }
 
-    /// One that was superseded only answers reads, which nobody asks for here.
+    /// A superseded coordinator is not started: it would only answer reads, and the simulation makes none.
     pub fn start(&self) {
-        let (world, seat) = (&self.world, self.seat());
-        if self.engine().is_some() || !*seat.rules.borrow() {
+        let (world, site) = (&self.world, self.site());
+        if self.engine().is_some() || !*site.may_decide.borrow() {
             return;
         }
-        let store = Arc::new(Store::simulated(&seat.disk));
+        let store = Arc::new(Store::simulated(&site.disk));
         let (sender, events) = mpsc::channel::<AgentEvent>(EVENTS);
-        let epoch = seat.epoch() + 1;
+        let epoch = site.epoch() + 1;
         world.lock().sessions[self.at].events = Some(sender);
         let (clock, ids) = (Arc::clone(world), Arc::clone(world));
         let shared = Shared::new(
             store,
-            Arc::new(Lines::new(world, self.at)),
+            Arc::new(Network::new(world, self.at)),
             Arc::new(NoArtifacts),
             epoch,
             "simulated",
@@ -119,7 +118,8 @@ impl Coordinator {
         .with_ids(Arc::new(move || {
             let now = ids.now_ms();
             let mut state = ids.lock();
-            let random = u128::from(state.random.next()) << 16 | u128::from(state.id() & 0xffff);
+            let random =
+                u128::from(state.random.next()) << 16 | u128::from(state.model.next_id() & 0xffff);
             Ulid::from_parts(now, random)
         }));
         let shared = match &self.decide {
@@ -129,58 +129,58 @@ impl Coordinator {
         match Engine::start_with(shared, events) {
             Ok(engine) => {
                 self.set(Some(engine));
-                seat.run.send_modify(|number| *number += 1);
-                world.say(&format!("the coordinator starts, epoch {epoch:x}"));
+                site.run.send_modify(|number| *number += 1);
+                world.trace(&format!("the coordinator starts, epoch {epoch:x}"));
             }
             Err(problem) => {
                 let mut state = world.lock();
                 state
                     .checks
-                    .violated(format!("no coordinator from its own state: {problem}"));
+                    .violated(format!("the coordinator does not start: {problem}"));
             }
         }
     }
 
-    /// As SIGKILL or a power cut does it.
+    /// Kills the process, as SIGKILL or a power cut does.
     pub fn crash(&self) {
         let Some(engine) = self.set(None) else {
             return;
         };
-        let (world, seat) = (&self.world, self.seat());
-        seat.witness().crash();
-        seat.disk.crash();
+        let (world, site) = (&self.world, self.site());
+        site.recorder().crash();
+        site.disk.crash();
         engine.stop();
-        seat.run.send_modify(|number| *number += 1);
-        let contents = seat.disk.contents();
-        // What a backup did not hold yet is lost with the place.
-        let in_charge = *world.in_charge.borrow() == Some(self.at);
+        site.run.send_modify(|number| *number += 1);
+        let contents = site.disk.contents();
+        // Operations that the backup did not hold are lost with the old site.
+        let active = *world.active.borrow() == Some(self.at);
         let mut state = world.lock();
         state.sessions[self.at].forget();
-        state.checks.disk(&contents, in_charge);
+        state.checks.disk(&contents, active);
     }
 
-    /// Once agents obey a newer one, this one decides nothing any more.
-    async fn step_back(self: Arc<Self>) {
-        let mut rules = self.seat().rules.subscribe();
+    /// Stops the coordinator once it learns that a newer one has taken over.
+    async fn step_down(self: Arc<Self>) {
+        let mut may_decide = self.site().may_decide.subscribe();
         loop {
-            if rules.wait_for(|it| *it).await.is_err() {
+            if may_decide.wait_for(|it| *it).await.is_err() {
                 return;
             }
-            if rules.wait_for(|it| !*it).await.is_err() {
+            if may_decide.wait_for(|it| !*it).await.is_err() {
                 return;
             }
             self.crash();
         }
     }
 
-    /// Ready to be started with the backup that lies here.
+    /// Restores the backup on this site's disk, so that the coordinator can be started.
     pub async fn restore(&self) -> Result<(), StoreError> {
-        let store = Store::simulated(&self.seat().disk);
+        let store = Store::simulated(&self.site().disk);
         let forgotten = forget(&store, self.world.now_ms())?;
         store.commit(forgotten.change).await?;
-        // Who stood still is started, unless that is said again.
-        self.world.lock().checks.stands(false);
-        self.seat().rules.send_replace(true);
+        // A restored coordinator starts a cluster that was shut down, unless the shutdown is requested again.
+        self.world.lock().checks.expect_shutdown(false);
+        self.site().may_decide.send_replace(true);
         Ok(())
     }
 }

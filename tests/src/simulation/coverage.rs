@@ -1,5 +1,5 @@
-//! Into which changes of the coordinator's records crashes have fallen: before they were durable, and after that, before anybody was
-//! told. A change is called by what it changes, read from the records themselves.
+//! Counts the crashes that hit each kind of change to the coordinator's records, before the change was durable and after. A change is named
+//! after the fields that it changes.
 
 use super::random::Random;
 use quorate::store::{Half, Written};
@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often one change was made, and how often a crash fell into each half of it.
+/// How often a change was written, and how often a crash hit each half of the write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Crashes {
     pub written: u64,
@@ -30,24 +30,24 @@ impl Coverage {
         }
     }
 
-    /// Of all changes that were made, those that no crash fell into, on one side of the disk or the other.
-    pub fn spared(&self) -> Vec<&str> {
-        let spared = |it: &(&String, &Crashes)| it.1.before == 0 || it.1.after == 0;
-        let all = self.0.iter().filter(spared);
+    /// The changes that were written, but not hit by a crash in both halves.
+    pub fn uncovered(&self) -> Vec<&str> {
+        let uncovered = |it: &(&String, &Crashes)| it.1.before == 0 || it.1.after == 0;
+        let all = self.0.iter().filter(uncovered);
         all.map(|(change, _)| change.as_str()).collect()
     }
 
-    /// Of those, the ones that were made so often that chance does not explain it; and in most schedules, unlike those of a restore,
-    /// which no coordinator makes.
+    /// The uncovered changes that were written too often for chance to explain it. They must also occur in most schedules, which excludes
+    /// the changes of a restore: no coordinator writes those.
     pub fn missed(&self, schedules: u64) -> Vec<&str> {
-        let mut spared = self.spared();
-        spared.retain(|change| self.0[*change].written >= OFTEN.max(schedules / 2));
-        spared
+        let mut uncovered = self.uncovered();
+        uncovered.retain(|change| self.0[*change].written >= OFTEN.max(schedules / 2));
+        uncovered
     }
 
     pub fn percent(&self) -> usize {
         let all = self.0.len();
-        100 * (all - self.spared().len()) / all.max(1)
+        100 * (all - self.uncovered().len()) / all.max(1)
     }
 }
 
@@ -66,59 +66,59 @@ impl fmt::Display for Coverage {
             } = crashes;
             writeln!(f, "{written:>10} {before:>11} {after:>10}  {change}")?;
         }
-        let spared = self.spared();
+        let uncovered = self.uncovered();
         write!(
             f,
-            "{} % of {} changes were struck on both sides of the disk",
+            "{} % of {} changes were hit by a crash both before and after the write",
             self.percent(),
             self.0.len()
         )?;
-        match spared.is_empty() {
+        match uncovered.is_empty() {
             true => Ok(()),
-            false => write!(f, "; not yet: {}", spared.join(", ")),
+            false => write!(f, "; not yet: {}", uncovered.join(", ")),
         }
     }
 }
 
-/// One in so many changes is marked in each schedule, on either side of the disk.
+/// Each schedule marks one in this many halves of changes for a crash.
 const MARKED: u64 = 60;
-/// A schedule makes a change up to five times, so that some ten crashes are due by then.
+/// A schedule writes a change up to five times, so about ten crashes are expected after this many writes.
 const OFTEN: u64 = 50 * MARKED;
 
-/// Beside the disk of one coordinator.
-pub struct Witness {
+/// Observes the writes to one coordinator's disk.
+pub struct Recorder {
     pub coverage: Coverage,
     seed: u64,
-    /// Marked changes that were made.
-    met: BTreeSet<(Half, String)>,
-    /// Records that are durable, of kinds that tell changes apart by what was there before.
+    /// The marked changes that have been written.
+    hit: BTreeSet<(Half, String)>,
+    /// The durable records, to compare the next write with.
     known: BTreeMap<String, Value>,
-    under_way: Option<UnderWay>,
+    write: Option<Write>,
 }
 
-struct UnderWay {
+struct Write {
     half: Half,
     until: Instant,
     changes: BTreeSet<String>,
 }
 
-impl Witness {
+impl Recorder {
     pub fn new(seed: u64) -> Self {
-        Witness {
+        Recorder {
             coverage: Coverage::default(),
             seed,
-            met: BTreeSet::new(),
+            hit: BTreeSet::new(),
             known: BTreeMap::new(),
-            under_way: None,
+            write: None,
         }
     }
 
-    /// The other one's records are this one's now.
-    pub fn follow(&mut self, other: &Witness) {
+    /// Takes over the other disk's records after a restore.
+    pub fn follow(&mut self, other: &Recorder) {
         self.known.clone_from(&other.known);
     }
 
-    /// What this write changes.
+    /// Names the changes in this write.
     pub fn changes(&mut self, half: Half, written: &Written<'_>) -> BTreeSet<String> {
         let mut changes = BTreeSet::new();
         for (key, value) in written {
@@ -141,7 +141,7 @@ impl Witness {
         changes
     }
 
-    /// Whether a crash is to fall into one of them: into each that is marked once, so that the rare ones are met as often as the others.
+    /// Whether a crash is to hit this write. Each marked change is hit once, so rare changes are hit as often as common ones.
     pub fn marks(&mut self, half: Half, changes: &BTreeSet<String>) -> bool {
         let seed = self.seed ^ half as u64;
         let is_marked = |change: &&String| {
@@ -151,30 +151,30 @@ impl Witness {
         };
         let marked = changes.iter().filter(is_marked);
         let new: Vec<_> = marked.map(|it| (half, it.clone())).collect();
-        let before = self.met.len();
-        self.met.extend(new);
-        self.met.len() > before
+        let before = self.hit.len();
+        self.hit.extend(new);
+        self.hit.len() > before
     }
 
     pub fn writes(&mut self, half: Half, changes: BTreeSet<String>, lasts: Duration) {
-        self.under_way = Some(UnderWay {
+        self.write = Some(Write {
             half,
             until: Instant::now() + lasts,
             changes,
         });
     }
 
-    /// The coordinator dies now.
+    /// Records a crash of the coordinator.
     pub fn crash(&mut self) {
-        let Some(struck) = self.under_way.take() else {
+        let Some(write) = self.write.take() else {
             return;
         };
-        if Instant::now() > struck.until {
+        if Instant::now() > write.until {
             return;
         }
-        for change in struck.changes {
+        for change in write.changes {
             let crashes = self.coverage.0.entry(change).or_default();
-            match struck.half {
+            match write.half {
                 Half::ToDisk => crashes.before += 1,
                 Half::ToCaller => crashes.after += 1,
             }
@@ -182,35 +182,35 @@ impl Witness {
     }
 }
 
-/// What a change of this record is called.
+/// Names the changes to one record.
 fn named(key: &str, before: &Value, after: &Value) -> Vec<String> {
     let kind = key.split('/').next().unwrap_or_default();
-    let there = if after.is_null() { before } else { after };
-    if there.is_null() {
+    let record = if after.is_null() { before } else { after };
+    if record.is_null() {
         return Vec::new();
     }
-    let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     match kind {
-        // A line beside another change.
+        // An audit entry only accompanies another change.
         "audit" => Vec::new(),
         "order" | "slot" => {
             let what = match kind {
-                "order" => &there["step"],
-                _ => &there["change"]["kind"],
+                "order" => &record["step"],
+                _ => &record["change"]["kind"],
             };
             let how = if after.is_null() { "ended" } else { "written" };
-            vec![format!("{kind} {} {how}", word(what))]
+            vec![format!("{kind} {} {how}", text(what))]
         }
         "operation" => vec![format!(
             "operation {} {}",
-            word(&there["kind"]),
-            word(&there["state"])
+            text(&record["kind"]),
+            text(&record["state"])
         )],
         _ => fields(kind, before, after),
     }
 }
 
-/// Which of its fields are others now.
+/// Names the fields that differ.
 fn fields(kind: &str, before: &Value, after: &Value) -> Vec<String> {
     let (Value::Object(old), Value::Object(new)) = (before, after) else {
         let how = if after.is_null() { "ended" } else { "begun" };
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_called_by_what_it_changes() {
+    fn a_change_is_named_after_the_fields_that_it_changes() {
         let record = |stage: &str, drained: bool| serde_json::json!({"revision": 1, "leaving": {"drained": drained}, "rotation": {"stage": stage}});
         let (old, new) = (record("accept", false), record("switch", true));
         let mut changes = named("cluster/c", &old, &new);

@@ -1,48 +1,48 @@
-//! What the environment does to a schedule, and when.
+//! The faults of a schedule, and when they occur.
 
 use super::agent;
-use super::coordinator::{Coordinator, Desk};
-use super::machine::Data;
-use super::moving::moves;
+use super::coordinator::{Coordinator, Coordinators};
+use super::failover::fail_over;
 use super::random::Random;
-use super::seat::SEATS;
-use super::world::{State, Strike, World};
+use super::site::SITES;
+use super::state::{State, Trigger, World};
+use quorate_model::Change;
+use quorate_proto::v1::AddMember;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The last fault begins before one of these: a cluster of three takes 15 s to form.
+/// All faults of a schedule begin within one of these windows. A cluster of three takes 15 s to form.
 const WINDOWS_MS: [u64; 4] = [6_000, 15_000, 30_000, 60_000];
 const MOST: u64 = 9;
-/// Forming three takes 130 halves of writes and 150 steps.
+/// Forming a cluster of three takes 130 halves of writes and 150 steps.
 const NEXT_WRITES: u64 = 100;
 const NEXT_STEPS: u64 = 120;
-/// A strike that does not fall until then finds nothing more to strike.
+/// A trigger that has not fired by then is given up.
 const STRIKES_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     CoordinatorDies,
-    /// Before or after one of its next writes is durable.
+    /// Just before or just after one of its next writes becomes durable.
     CoordinatorDiesWriting,
     AgentDies,
     AgentDiesAtStep,
     HostDies,
-    /// Between two steps of an order that it carries out.
+    /// Between two steps of an order.
     HostDiesAtStep,
-    /// It comes back with an empty disk.
+    /// The host comes back with an empty disk.
     HostIsReplaced,
-    /// No way to the coordinator, silently.
-    LineIsCut,
-    /// The connection to the coordinator is reset.
-    LineBreaks,
-    /// Its etcd cannot reach the others.
+    /// Packets to the coordinator are dropped silently.
+    LinkIsCut,
+    ConnectionResets,
+    /// The node's etcd cannot reach the other members.
     Partition,
     EtcdDies,
-    /// Somebody cleans a node by hand while it joins, and leaves its member behind.
-    HandReset,
-    /// Somebody adds a member by hand, and never starts it.
-    HandAdd,
+    /// Somebody wipes a joining node by hand and leaves its member in the list.
+    ManualReset,
+    /// Somebody adds a member by hand and never starts it.
+    ManualAdd,
 }
 
 const ALL: [Fault; 21] = [
@@ -60,51 +60,51 @@ const ALL: [Fault; 21] = [
     Fault::HostDies,
     Fault::HostDies,
     Fault::HostIsReplaced,
-    Fault::LineIsCut,
-    Fault::LineIsCut,
-    Fault::LineBreaks,
+    Fault::LinkIsCut,
+    Fault::LinkIsCut,
+    Fault::ConnectionResets,
     Fault::Partition,
     Fault::EtcdDies,
-    Fault::HandReset,
-    Fault::HandAdd,
+    Fault::ManualReset,
+    Fault::ManualAdd,
 ];
 
-/// Injects what this seed has in store; returns once all of it is over.
-pub async fn inject(world: Arc<World>, desk: Arc<Desk>, seed: u64) {
+/// Injects the faults of this seed, and returns when all are over.
+pub async fn inject(world: Arc<World>, coordinators: Arc<Coordinators>, seed: u64) {
     let mut random = Random::new(seed ^ 2);
-    let names: Vec<String> = world.lock().machines.keys().cloned().collect();
-    let mut under_way = JoinSet::new();
+    let names: Vec<String> = world.names();
+    let mut tasks = JoinSet::new();
     if world.addresses > 1 {
-        under_way.spawn(moves(Arc::clone(&world), Arc::clone(&desk)));
+        tasks.spawn(fail_over(Arc::clone(&world), Arc::clone(&coordinators)));
     }
     let window = *random.pick(&WINDOWS_MS);
     for _ in 0..random.between(0, MOST) {
         let at = Duration::from_millis(random.between(50, window));
         let fault = *random.pick(&ALL);
         let name = random.pick(&names).clone();
-        // Most are short; some last longer than anybody's patience.
+        // Most faults are short. Some outlast every deadline.
         let long = random.chance(400);
         let lasts = random.between(10, if long { 50_000 } else { 4_000 });
         let lasts = Duration::from_millis(lasts);
         let after = random.next();
-        let (world, desk) = (Arc::clone(&world), Arc::clone(&desk));
-        under_way.spawn(async move {
+        let (world, coordinators) = (Arc::clone(&world), Arc::clone(&coordinators));
+        tasks.spawn(async move {
             tokio::time::sleep(at).await;
-            one(&world, &desk, fault, &name, lasts, after).await;
+            one(&world, &coordinators, fault, &name, lasts, after).await;
         });
     }
-    while under_way.join_next().await.is_some() {}
+    while tasks.join_next().await.is_some() {}
 }
 
-/// Coordinators die at the changes that are marked in this schedule, for as long as this is polled.
-pub async fn at_changes(world: &World, desk: &Desk) {
-    let [first, second] = &desk.coordinators;
+/// Crashes the coordinators at the changes that this schedule has marked, for as long as it is polled.
+pub async fn at_changes(world: &World, coordinators: &Coordinators) {
+    let [first, second] = &coordinators.all;
     tokio::join!(at_changes_of(world, first), at_changes_of(world, second));
 }
 
 async fn at_changes_of(world: &World, coordinator: &Coordinator) {
     loop {
-        coordinator.seat().marked.notified().await;
+        coordinator.site().marked.notified().await;
         world.fault("the coordinator dies at a change", "");
         coordinator.crash();
         world.sleep(10, 5_000).await;
@@ -114,14 +114,14 @@ async fn at_changes_of(world: &World, coordinator: &Coordinator) {
 
 async fn one(
     world: &Arc<World>,
-    desk: &Desk,
+    coordinators: &Coordinators,
     fault: Fault,
     name: &str,
     lasts: Duration,
     after: u64,
 ) {
     let detail = format!("{name} for {} ms", lasts.as_millis());
-    let coordinator = desk.any(after);
+    let coordinator = coordinators.any(after);
     match fault {
         Fault::CoordinatorDies => {
             world.fault("the coordinator dies", &detail);
@@ -130,7 +130,7 @@ async fn one(
             coordinator.start();
         }
         Fault::CoordinatorDiesWriting => {
-            if falls(world, &coordinator.seat().writes, NEXT_WRITES, after).await {
+            if wait_for_trigger(world, &coordinator.site().writes, NEXT_WRITES, after).await {
                 world.fault("the coordinator dies writing", &detail);
                 coordinator.crash();
                 tokio::time::sleep(lasts).await;
@@ -139,30 +139,30 @@ async fn one(
         }
         Fault::AgentDies => agent_dies(world, name, lasts, "an agent dies").await,
         Fault::AgentDiesAtStep => {
-            if falls(world, &world.steps, NEXT_STEPS, after).await {
-                let name = world.lock().struck.clone();
+            if wait_for_trigger(world, &world.steps, NEXT_STEPS, after).await {
+                let name = world.lock().triggered_on.clone();
                 agent_dies(world, &name, lasts, "an agent dies within an order").await;
             }
         }
         Fault::HostDiesAtStep => {
-            if falls(world, &world.steps, NEXT_STEPS, after).await {
-                let name = world.lock().struck.clone();
+            if wait_for_trigger(world, &world.steps, NEXT_STEPS, after).await {
+                let name = world.lock().triggered_on.clone();
                 host_dies(world, &name, lasts, false, "within an order").await;
             }
         }
         Fault::HostDies => host_dies(world, name, lasts, false, &detail).await,
         Fault::HostIsReplaced => host_dies(world, name, lasts, true, &detail).await,
-        Fault::LineIsCut => {
+        Fault::LinkIsCut => {
             world.fault("a line is cut", &detail);
             let now = world.now_ms();
-            // To all coordinators, or to one.
+            // Cut the link to all coordinators, or to one.
             let all = world.addresses == 1 || after.is_multiple_of(2);
             let to = |at: usize| all || after / 2 % 2 == at as u64;
             set_cut(world, name, to, Some(now));
             tokio::time::sleep(lasts).await;
             set_cut(world, name, to, None);
         }
-        Fault::LineBreaks => {
+        Fault::ConnectionResets => {
             world.fault("a connection breaks", &detail);
             let mut state = world.lock();
             state.sessions.iter_mut().for_each(|it| it.reset(name));
@@ -171,50 +171,51 @@ async fn one(
             world.fault("etcd is partitioned", &detail);
             world.isolate(name);
             tokio::time::sleep(lasts).await;
-            world.join_up(name);
+            world.set_partition(name, 0);
         }
         Fault::EtcdDies => {
             world.fault("etcd dies", &detail);
             world.kill_etcd(name);
         }
-        Fault::HandReset => hand_reset(world, name, &detail),
-        Fault::HandAdd => hand_add(world, name),
+        Fault::ManualReset => manual_reset(world, name, &detail),
+        Fault::ManualAdd => manual_add(world, name),
     }
 }
 
-/// Whether it fell before the faults end.
-async fn falls(world: &World, strike: &Strike, among: u64, after: u64) -> bool {
-    strike.arm(1 + after % among);
-    let fell = tokio::time::timeout(STRIKES_WITHIN, strike.falls.notified()).await;
+/// Returns whether the trigger fired before the faults ended.
+async fn wait_for_trigger(world: &World, trigger: &Trigger, among: u64, after: u64) -> bool {
+    trigger.arm(1 + after % among);
+    let fell = tokio::time::timeout(STRIKES_WITHIN, trigger.fired.notified()).await;
     fell.is_ok() && !world.lock().faults_over
 }
 
 async fn agent_dies(world: &Arc<World>, name: &str, lasts: Duration, kind: &'static str) {
     world.fault(kind, &format!("{name} for {} ms", lasts.as_millis()));
-    agent::kill(world, name);
+    world.with_machine(name, |it| it.kill_agent());
     tokio::time::sleep(lasts).await;
     agent::start(world, name);
 }
 
 fn set_cut(world: &World, name: &str, to: impl Fn(usize) -> bool, since: Option<u64>) {
-    if let Some(machine) = world.lock().machines.get_mut(name) {
-        for at in (0..SEATS).filter(|at| to(*at)) {
+    if let Some(machine) = world.lock().model.nodes.get_mut(name) {
+        for at in (0..SITES).filter(|at| to(*at)) {
             machine.cut_since[at] = since;
         }
     }
 }
 
-/// The host of another member, in the moment in which one is to leave.
-pub async fn neighbour_dies(world: Arc<World>, leaver: String) {
+/// May kill the host of another member when a removal begins.
+pub async fn another_member_dies(world: Arc<World>, removed: String) {
     let (name, lasts) = {
         let mut state = world.lock();
-        if state.faults_over || !state.random.chance(300) {
+        if !state.fault_occurs(300) {
             return;
         }
         let others: Vec<String> = state
-            .machines
+            .model
+            .nodes
             .values()
-            .filter(|it| it.name != leaver && it.process.is_some())
+            .filter(|it| it.name != removed && it.etcd.runs())
             .map(|it| it.name.clone())
             .collect();
         if others.is_empty() {
@@ -226,12 +227,12 @@ pub async fn neighbour_dies(world: Arc<World>, leaver: String) {
             Duration::from_millis(lasts),
         )
     };
-    let detail = format!("{name} while {leaver} leaves");
+    let detail = format!("{name} while {removed} leaves");
     host_dies(&world, &name, lasts, false, &detail).await;
 }
 
-/// While something is done that was asked for: the coordinator, an agent or a machine dies; everything, if it is about `power`.
-pub async fn amid(world: Arc<World>, desk: Arc<Desk>, power: bool) {
+/// May kill the coordinator, an agent or a host during an operation. During a shutdown or a start it may also cut all power.
+pub async fn during_operation(world: Arc<World>, coordinators: Arc<Coordinators>, power: bool) {
     let (which, lasts, after) = {
         let mut state = world.lock();
         if state.faults_over {
@@ -245,21 +246,21 @@ pub async fn amid(world: Arc<World>, desk: Arc<Desk>, power: bool) {
         0 => Fault::CoordinatorDiesWriting,
         1 => Fault::HostDiesAtStep,
         2 => Fault::AgentDiesAtStep,
-        3 if power => return power_cut(&world, &desk, lasts).await,
+        3 if power => return power_cut(&world, &coordinators, lasts).await,
         _ => return,
     };
-    one(&world, &desk, fault, "", lasts, after % 20).await;
+    one(&world, &coordinators, fault, "", lasts, after % 20).await;
 }
 
-/// Everything at once, the coordinator too; the machines come back in any order.
-async fn power_cut(world: &Arc<World>, desk: &Desk, lasts: Duration) {
+/// Cuts the power of all machines and coordinators. They come back in any order.
+async fn power_cut(world: &Arc<World>, coordinators: &Coordinators, lasts: Duration) {
     world.sleep(0, 5_000).await;
     if world.lock().faults_over {
         return;
     }
     world.fault("the power is cut", &format!("for {} ms", lasts.as_millis()));
-    let names: Vec<String> = world.lock().machines.keys().cloned().collect();
-    desk.crash();
+    let names: Vec<String> = world.names();
+    coordinators.crash();
     for name in &names {
         world.power_off(name);
     }
@@ -274,25 +275,36 @@ async fn power_cut(world: &Arc<World>, desk: &Desk, lasts: Duration) {
         });
     }
     world.sleep(0, 20_000).await;
-    desk.start();
+    coordinators.start();
     while back.join_next().await.is_some() {}
 }
 
 async fn host_dies(world: &Arc<World>, name: &str, lasts: Duration, empty: bool, detail: &str) {
-    // Replacing a voter is an operator's order of its own: that disk is not lost here.
+    // A voter keeps its disk, because replacing a voter is a goal of its own.
     let empty = empty && !is_voter(&world.lock(), name);
     let kind = match empty {
         true => "a host comes back empty",
         false => "a host dies",
     };
     world.fault(kind, detail);
-    if !world.lock().machines.get(name).is_some_and(|it| it.alive) {
+    if !world
+        .lock()
+        .model
+        .nodes
+        .get(name)
+        .is_some_and(|it| it.alive)
+    {
         return;
     }
     world.power_off(name);
     tokio::time::sleep(lasts).await;
-    // An operator may have put a new machine in its place meanwhile.
-    let is_off = world.lock().machines.get(name).is_some_and(|it| !it.alive);
+    // The operator may have replaced the machine meanwhile.
+    let is_off = world
+        .lock()
+        .model
+        .nodes
+        .get(name)
+        .is_some_and(|it| !it.alive);
     if empty && is_off && !is_voter(&world.lock(), name) {
         world.reinstall(name);
     }
@@ -301,64 +313,56 @@ async fn host_dies(world: &Arc<World>, name: &str, lasts: Duration, empty: bool,
     agent::start(world, name);
 }
 
-/// `rm -rf` of what etcd has, by somebody who thinks that the join has failed.
-fn hand_reset(world: &World, name: &str, detail: &str) {
+/// Somebody takes the join for failed and deletes etcd's data.
+fn manual_reset(world: &World, name: &str, detail: &str) {
     if is_voter(&world.lock(), name) {
         return;
     }
     world.fault("a joiner is cleaned by hand", detail);
-    if let Some(machine) = world.lock().machines.get_mut(name) {
-        machine.process = None;
-        machine.data = None;
-    }
-    world.refresh();
+    world.change(name, |it, _| it.etcd.discard_data());
 }
 
-/// `etcdctl member add` of a machine that nobody knows, through this one; as a voter where the others decide without it.
-fn hand_add(world: &World, name: &str) {
-    world.refresh();
+/// `etcdctl member add` of an unknown machine, through this one. It adds a voter only if the others keep their quorum.
+fn manual_add(world: &World, name: &str) {
+    world.settle();
     let now = world.now_ms();
     let added = {
         let mut state = world.lock();
-        let id = state.id() << 20 | 0xb;
-        // Beside a voter that will not come back by itself, one that never starts takes the quorum for good: that is another wish.
-        let mut machines = state.machines.values();
+        let id = state.model.next_id() << 20 | 0xb;
+        // A voter that never starts, together with one that stays down, would lose the quorum permanently. That is a goal of its own.
+        let mut machines = state.model.nodes.values();
         let short = machines
-            .any(|it| (it.stopped || it.gone || it.lost_voter) && is_voter(&state, &it.name));
+            .any(|it| (it.etcd.stopped || it.gone || it.lost_voter) && is_voter(&state, &it.name));
         let learner = state.random.chance(500) || short;
-        let (flavour, url) = (
-            state.flavour,
-            format!("https://10.0.9.{}:2380", (id >> 20) % 250),
-        );
-        let Some((cluster, sight)) = state.sight(name, now) else {
+        let add = AddMember {
+            peer_url: format!("https://10.0.9.{}:2380", (id >> 20) % 250),
+            ..AddMember::default()
+        };
+        let (Ok(()), Some(via)) = (
+            state.model.admit(name, Change::Add(&add)),
+            state.model.connections(name),
+        ) else {
             return;
         };
-        let Some(cluster) = state.cluster_mut(cluster) else {
-            return;
-        };
-        let learner = learner || cluster.voters().count() < 3;
-        let may = cluster.may_add(&url, &sight, flavour).is_ok();
-        if may {
-            cluster.add(id, &url, learner, now);
-            state.strays.insert(id);
-        }
-        may.then(|| format!("{id:x}, learner: {learner}"))
+        state.orphans.insert(id);
+        state.model.cluster_mut(via.cluster).map(|cluster| {
+            let learner = learner || cluster.voters().count() < 3;
+            cluster.add(id, &add.peer_url, learner, now);
+            format!("{id:x}, learner: {learner}")
+        })
     };
     if let Some(detail) = added {
         world.fault("a member is added by hand", &detail);
     }
 }
 
-/// Whether it is one, or may become one in this moment.
+/// Whether the node is a voter, or holds data of a cluster that was replaced.
 fn is_voter(state: &State, name: &str) -> bool {
-    let Some(machine) = state.machines.get(name) else {
+    let Some(machine) = state.model.nodes.get(name) else {
         return false;
     };
-    let url = machine.peer_url.clone();
-    let listed = |cluster: &super::etcd::Cluster| {
-        let mut voters = cluster.voters();
-        voters.any(|voter| voter.peer_url == url)
-    };
-    let founding = |data: Data| state.cluster(data.cluster).is_none_or(listed);
-    state.clusters.iter().any(listed) || machine.data.is_some_and(founding)
+    let mut members = state.model.members().iter();
+    let data = machine.etcd.data;
+    members.any(|it| !it.learner && it.peer_url == machine.peer_url)
+        || data.is_some_and(|it| state.model.cluster(it.cluster).is_none())
 }

@@ -1,4 +1,4 @@
-//! What coordinator and agents log in a schedule, to be searched for secrets.
+//! Collects the logs of coordinators and agents, so that they can be searched for secrets.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};

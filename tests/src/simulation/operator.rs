@@ -1,13 +1,13 @@
-//! What is asked of the coordinator, by somebody patient: who asks again when no answer came, and again when an operation failed.
+//! A patient operator, who repeats a request that got no answer and an operation that has failed.
 
-use super::coordinator::Desk;
+use super::coordinator::Coordinators;
 use super::faults;
-use super::hands::{come_back, is_shut_out, prepare, restart_as_advised};
-use super::storage;
-use super::wish::{
-    BALANCER, BALANCER_ADDRESS, Leaver, Wish, address_of, name_of, peer_url_of, unmet,
+use super::goals::{
+    BALANCER, BALANCER_ADDRESS, Goal, NodeState, address_of, name_of, peer_url_of, unmet,
 };
-use super::world::World;
+use super::interventions::{is_revoked, prepare, replace_if_revoked, restart_as_advised};
+use super::state::World;
+use super::storage;
 use quorate::engine::Engine;
 use quorate::engine::api::EngineApi;
 use quorate_proto::v1::*;
@@ -16,26 +16,25 @@ use std::time::Duration;
 
 const WHO: &str = "admin/simulated";
 const CLUSTER: &str = "c";
-pub const LOOK: Duration = Duration::from_millis(700);
+pub const POLL: Duration = Duration::from_millis(700);
 const PAUSE: Duration = Duration::from_secs(2);
 const SOAK_SECONDS: u32 = 5;
 const FIRST_ENDPOINT: &str = "10.0.0.1:2379";
 
-/// What came of asking.
-enum Asked {
+enum Reply {
     Operation(String),
-    /// After which there is more to ask for.
+    /// An operation that is only a part of the goal.
     Part(String),
     NothingToDo,
-    /// No answer, or a refusal that time may change.
+    /// No answer, or a refusal that may be temporary.
     Again,
 }
 
-impl Wish {
-    async fn ask(&self, engine: &Engine, world: &World) -> Result<Asked, Problem> {
+impl Goal {
+    async fn ask(&self, engine: &Engine, world: &World) -> Result<Reply, Problem> {
         let answer = match self {
-            Wish::Members { count, balancer } => apply(engine, file(*count, *balancer)).await?,
-            Wish::Rotation => {
+            Goal::Members { count, balancer } => apply(engine, file(*count, *balancer)).await?,
+            Goal::Rotation => {
                 let request = RotateEndpointRequest {
                     cluster: CLUSTER.to_owned(),
                     to: Some(Endpoint {
@@ -46,18 +45,18 @@ impl Wish {
                     ..RotateEndpointRequest::default()
                 };
                 match engine.rotate_endpoint(WHO, request).await {
-                    // The load balancer has been reinstalled, and the refusal says to apply the file again.
+                    // The load balancer was reinstalled, and the refusal says to apply the file again.
                     Err(problem) if problem.code == "refused-load-balancer" => {
                         let answer = apply(engine, file(world.named_voters(), true)).await?;
                         return match answer.nothing_to_do {
                             true => Err(problem),
-                            false => Ok(Asked::Part(answer.operation)),
+                            false => Ok(Reply::Part(answer.operation)),
                         };
                     }
                     answer => answer?,
                 }
             }
-            Wish::Power { on } => {
+            Goal::Power { on } => {
                 let request = PowerRequest {
                     cluster: CLUSTER.to_owned(),
                     on: *on,
@@ -65,23 +64,23 @@ impl Wish {
                 };
                 engine.set_power(WHO, request).await?
             }
-            Wish::Snapshot => {
+            Goal::Snapshot => {
                 let request = CreateSnapshotRequest {
                     cluster: CLUSTER.to_owned(),
                 };
-                // It answers once there is one.
+                // The call returns once the snapshot exists.
                 engine.create_snapshot(WHO, request).await?;
-                return Ok(Asked::NothingToDo);
+                return Ok(Reply::NothingToDo);
             }
-            Wish::Recovery { gone, back } => {
+            Goal::Recovery { gone, back } => {
                 let snapshot = match back {
                     true => newest(engine).await?,
                     false => String::new(),
                 };
                 if gone.is_empty() && snapshot.is_empty() {
-                    return Ok(Asked::Again);
+                    return Ok(Reply::Again);
                 }
-                world.lock().checks.gives_up(&snapshot);
+                world.lock().checks.allow_recovery(&snapshot);
                 let request = RecoveryRequest {
                     cluster: CLUSTER.to_owned(),
                     without: gone.iter().copied().map(name_of).collect(),
@@ -89,38 +88,38 @@ impl Wish {
                     ..RecoveryRequest::default()
                 };
                 match engine.recover(WHO, request).await {
-                    // They have left with an operation whose answer was lost.
+                    // An operation whose answer was lost has removed the nodes.
                     Err(problem) if problem.code == "not-found-node" => {
-                        return match under_way(engine).await? {
-                            Some(operation) => Ok(Asked::Operation(operation)),
+                        return match running_operation(engine).await? {
+                            Some(operation) => Ok(Reply::Operation(operation)),
                             // A restore may have ended the operation before the other survivors joined again.
-                            None => take_out(engine, world, gone).await,
+                            None => remove_gone(engine, world, gone).await,
                         };
                     }
-                    // The old coordinator had stopped a survivor for a recovery that the restored one has forgotten.
+                    // The old coordinator stopped a survivor for a recovery that the restored one does not know of.
                     Err(problem) if problem.code == "refused-better-copy" => {
                         restart_as_advised(world, &problem.next);
                         return Err(problem);
                     }
-                    // The old coordinator has gone back to the snapshot, and has reset the nodes that hold it.
+                    // The old coordinator has restored the snapshot and has reset the nodes that held it.
                     Err(problem)
                         if problem.code == "missing-snapshot"
                             && world.was_restored()
                             && world.are_out(gone) =>
                     {
-                        return take_out(engine, world, gone).await;
+                        return remove_gone(engine, world, gone).await;
                     }
-                    // The old coordinator has come to its end after the backup.
+                    // The old coordinator finished the recovery after the backup was taken.
                     Err(problem) if problem.code == "refused-quorum" && world.are_out(gone) => {
-                        return take_out(engine, world, gone).await;
+                        return remove_gone(engine, world, gone).await;
                     }
                     answer => answer?,
                 }
             }
-            Wish::Leave { node, .. } => match engine.remove_node(WHO, self.removal(world)).await {
-                // It has left with an operation whose answer was lost.
-                Err(problem) if problem.code == "not-found-node" => return Ok(Asked::NothingToDo),
-                // Its successor has joined with an operation that ended when the coordinator was restored: the refusal says how to go on.
+            Goal::Leave { node, .. } => match engine.remove_node(WHO, self.removal(world)).await {
+                // An operation whose answer was lost has removed the node.
+                Err(problem) if problem.code == "not-found-node" => return Ok(Reply::NothingToDo),
+                // The successor joined in an operation that the coordinator's restore ended. The refusal says how to continue.
                 Err(problem) if problem.next.ends_with(&removal_of(*node)) => {
                     let alone = RemovalRequest {
                         replace: false,
@@ -134,13 +133,13 @@ impl Wish {
             },
         };
         Ok(match answer.nothing_to_do {
-            true => Asked::NothingToDo,
-            false => Asked::Operation(answer.operation),
+            true => Reply::NothingToDo,
+            false => Reply::Operation(answer.operation),
         })
     }
 
     fn removal(&self, world: &World) -> RemovalRequest {
-        let Wish::Leave {
+        let Goal::Leave {
             node,
             state,
             successor,
@@ -149,11 +148,16 @@ impl Wish {
             return RemovalRequest::default();
         };
         let (name, other) = (name_of(*node), successor.filter(|it| it != node));
-        // Not once a successor of the same name answers: whoever missed the answer to their first word is told to ask without it.
-        let is_gone = world.lock().machines.get(&name).is_some_and(|it| it.gone);
+        // A successor with the same name is not dead. An operator who missed the first answer is told to ask again without `dead`.
+        let is_gone = world
+            .lock()
+            .model
+            .nodes
+            .get(&name)
+            .is_some_and(|it| it.gone);
         RemovalRequest {
-            // As the refusal advises, after a restore from the moment in which it had been shut out and was still in the file.
-            dead: (*state == Leaver::Dead && is_gone) || is_shut_out(world, &name),
+            // The refusal advises `dead` after a restore of a backup in which the node was revoked but still in the file.
+            dead: (*state == NodeState::Dead && is_gone) || is_revoked(world, &name),
             node: name,
             replace: successor.is_some(),
             successor: other.map(name_of).unwrap_or_default(),
@@ -163,8 +167,8 @@ impl Wish {
     }
 }
 
-/// What is left of an operation whose answer was lost.
-async fn under_way(engine: &Engine) -> Result<Option<String>, Problem> {
+/// Finds an operation whose answer was lost.
+async fn running_operation(engine: &Engine) -> Result<Option<String>, Problem> {
     let request = ListOperationsRequest::default();
     let listed = engine.list_operations(WHO, request).await?.operations;
     let running = listed.into_iter().find(|it| it.state == "running");
@@ -175,8 +179,8 @@ fn removal_of(node: usize) -> String {
     format!("quorate node remove {}", name_of(node))
 }
 
-/// Dead machines that are no members any more, out of the file as well; one is asked for at a time. Then the others join again.
-async fn take_out(engine: &Engine, world: &World, gone: &[usize]) -> Result<Asked, Problem> {
+/// Removes the dead nodes, which are no longer members, from the file, one per call. Then it lets the others join again.
+async fn remove_gone(engine: &Engine, world: &World, gone: &[usize]) -> Result<Reply, Problem> {
     for node in gone {
         let request = RemovalRequest {
             node: name_of(*node),
@@ -185,42 +189,44 @@ async fn take_out(engine: &Engine, world: &World, gone: &[usize]) -> Result<Aske
         };
         match engine.remove_node(WHO, request).await {
             Err(problem) if problem.code == "not-found-node" => {}
-            answer => return Ok(Asked::Part(answer?.operation)),
+            answer => return Ok(Reply::Part(answer?.operation)),
         }
     }
     let status = engine.status(WHO, StatusRequest::default()).await?;
     let endpoint = status.clusters.into_iter().find_map(|it| it.endpoint);
-    let balancer = world.lock().machines.contains_key(BALANCER);
-    let left = world.lock().machines.len() - usize::from(balancer) - gone.len();
+    let balancer = world.lock().model.nodes.contains_key(BALANCER);
+    let left = world.lock().model.nodes.len() - usize::from(balancer) - gone.len();
     let mut file = file(left, balancer);
     if let Some(now) = endpoint.filter(|_| balancer) {
         file = file.replace(FIRST_ENDPOINT, &format!("{}:{}", now.host, now.port));
     }
     let answer = apply(engine, file).await?;
     Ok(match answer.nothing_to_do {
-        true => Asked::NothingToDo,
-        false => Asked::Operation(answer.operation),
+        true => Reply::NothingToDo,
+        false => Reply::Operation(answer.operation),
     })
 }
 
 impl World {
-    /// Members that were added by hand never start, and so have no name.
+    /// Members that were added by hand never start, so they have no name.
     fn named_voters(&self) -> usize {
         let state = self.lock();
-        let voters = state.clusters.iter().flat_map(|it| it.voters());
-        voters.filter(|it| !it.name.is_empty()).count()
+        let members = state.model.members().iter();
+        members
+            .filter(|it| !it.learner && !it.name.is_empty())
+            .count()
     }
 
-    /// Whether etcd knows none of these any more.
+    /// Whether none of these nodes is a member any more.
     fn are_out(&self, nodes: &[usize]) -> bool {
         let state = self.lock();
         let urls: Vec<String> = nodes.iter().copied().map(peer_url_of).collect();
-        let mut members = state.clusters.iter().flat_map(|it| &it.members);
+        let mut members = state.model.members().iter();
         !members.any(|it| urls.contains(&it.peer_url))
     }
 }
 
-/// The newest snapshot that lies on a member that is left.
+/// The newest snapshot on a connected member.
 async fn newest(engine: &Engine) -> Result<String, Problem> {
     let request = ListSnapshotsRequest {
         cluster: CLUSTER.to_owned(),
@@ -267,69 +273,69 @@ fn file(members: usize, balancer: bool) -> String {
     text
 }
 
-/// One wish after the other; ends when the last is met.
-pub async fn operate(world: Arc<World>, desk: Arc<Desk>, wishes: Vec<Wish>) {
-    for (at, wish) in wishes.iter().enumerate() {
-        world.say(&format!("wish: {wish:?}"));
-        prepare(&world, wish).await;
-        let leaver = match wish {
-            Wish::Leave { node, .. } => Some((name_of(*node), peer_url_of(*node))),
-            Wish::Members { .. }
-            | Wish::Rotation
-            | Wish::Snapshot
-            | Wish::Recovery { .. }
-            | Wish::Power { .. } => None,
+/// Pursues the goals one after the other, and returns when the last is met.
+pub async fn operate(world: Arc<World>, coordinators: Arc<Coordinators>, goals: Vec<Goal>) {
+    for (at, goal) in goals.iter().enumerate() {
+        world.trace(&format!("wish: {goal:?}"));
+        prepare(&world, goal).await;
+        let removed = match goal {
+            Goal::Leave { node, .. } => Some((name_of(*node), peer_url_of(*node))),
+            Goal::Members { .. }
+            | Goal::Rotation
+            | Goal::Snapshot
+            | Goal::Recovery { .. }
+            | Goal::Power { .. } => None,
         };
-        world.lock().checks.leaves(leaver);
-        if *wish == (Wish::Power { on: true }) {
-            world.lock().checks.stands(false);
+        world.lock().checks.expect_removal(removed);
+        if *goal == (Goal::Power { on: true }) {
+            world.lock().checks.expect_shutdown(false);
         }
-        meet(&world, &desk, wish).await;
-        if let Some(why) = unmet(&wishes[..=at], &world) {
+        meet(&world, &coordinators, goal).await;
+        if let Some(why) = unmet(&goals[..=at], &world) {
             let mut state = world.lock();
             state
                 .checks
-                .violated(format!("{wish:?} is said to be done: {why}"));
+                .violated(format!("{goal:?} is reported as done, but {why}"));
         }
     }
-    let stop = Wish::Power { on: false };
-    if world.addresses > 1 && wishes.last() == Some(&stop) {
-        // The restored coordinator starts what stood still, unless it is told once more.
-        let mut charge = world.in_charge.subscribe();
-        if charge.wait_for(|it| *it == Some(1)).await.is_ok() {
-            meet(&world, &desk, &stop).await;
+    let stop = Goal::Power { on: false };
+    if world.addresses > 1 && goals.last() == Some(&stop) {
+        // The restored coordinator starts a cluster that was shut down, unless the shutdown is requested again.
+        let mut active = world.active.subscribe();
+        if active.wait_for(|it| *it == Some(1)).await.is_ok() {
+            meet(&world, &coordinators, &stop).await;
         }
     }
 }
 
-/// Asks until it is done.
-async fn meet(world: &Arc<World>, desk: &Arc<Desk>, wish: &Wish) {
+/// Repeats the request until the goal is met.
+async fn meet(world: &Arc<World>, coordinators: &Arc<Coordinators>, goal: &Goal) {
     loop {
-        match ask(world, desk, wish).await {
-            Asked::Again => {
-                // It may be under way for an answer that was lost.
-                come_back(world, wish).await;
+        match ask(world, coordinators, goal).await {
+            Reply::Again => {
+                // The operation may be running although its answer was lost.
+                replace_if_revoked(world, goal).await;
                 tokio::time::sleep(PAUSE).await;
             }
-            Asked::NothingToDo => return,
-            Asked::Part(id) => {
+            Reply::NothingToDo => return,
+            Reply::Part(id) => {
                 world.lock().checks.acknowledged(&id);
-                let how = ended(world, desk, wish, &id).await;
+                let how = ended(world, coordinators, goal, &id).await;
                 world.lock().checks.operation_ended(&id, &how);
             }
-            Asked::Operation(id) => {
-                world.say(&format!("operation {id} is acknowledged"));
+            Reply::Operation(id) => {
+                world.trace(&format!("operation {id} is acknowledged"));
                 world.lock().checks.acknowledged(&id);
-                amid(world, desk, wish);
-                let asked_at = *world.in_charge.borrow();
-                let how = ended(world, desk, wish, &id).await;
-                world.say(&format!("operation {id}: {how}"));
+                during_operation(world, coordinators, goal);
+                let asked_at = *world.active.borrow();
+                let how = ended(world, coordinators, goal, &id).await;
+                world.trace(&format!("operation {id}: {how}"));
                 world.lock().checks.operation_ended(&id, &how);
                 if how == "done" {
-                    // A coordinator that was restored since has the operation's record, but has forgotten the stop.
-                    let remembered = *world.in_charge.borrow() == asked_at;
-                    if *wish == (Wish::Power { on: false }) && remembered {
-                        world.lock().checks.stands(true);
+                    // A coordinator that was restored meanwhile has the operation's record, but has forgotten the shutdown.
+                    let remembered = *world.active.borrow() == asked_at;
+                    if *goal == (Goal::Power { on: false }) && remembered {
+                        world.lock().checks.expect_shutdown(true);
                     }
                     return;
                 }
@@ -339,57 +345,64 @@ async fn meet(world: &Arc<World>, desk: &Arc<Desk>, wish: &Wish) {
     }
 }
 
-/// What gets in the way of this operation, whenever it is asked for.
-fn amid(world: &Arc<World>, desk: &Arc<Desk>, wish: &Wish) {
-    if let Wish::Leave { node, .. } = wish {
-        let leaver = name_of(*node);
-        tokio::spawn(faults::neighbour_dies(Arc::clone(world), leaver));
+/// Injects the faults that accompany an operation, whenever it begins.
+fn during_operation(world: &Arc<World>, coordinators: &Arc<Coordinators>, goal: &Goal) {
+    if let Goal::Leave { node, .. } = goal {
+        let removed = name_of(*node);
+        tokio::spawn(faults::another_member_dies(Arc::clone(world), removed));
         let world = Arc::clone(world);
-        tokio::spawn(async move { storage::objects(&world).await });
+        tokio::spawn(async move { storage::disturb(&world).await });
     }
-    // Not from its word on where a restored coordinator has begun to start it: that is still under way.
-    if *wish == (Wish::Power { on: false }) && *world.in_charge.borrow() == Some(0) {
-        world.lock().checks.stands(true);
+    // A restored coordinator may still be starting the cluster, so the shutdown does not count from its request there.
+    if *goal == (Goal::Power { on: false }) && *world.active.borrow() == Some(0) {
+        world.lock().checks.expect_shutdown(true);
     }
-    // Those of the schedule fall into the first ones.
-    if !matches!(wish, Wish::Members { .. }) {
-        let power = matches!(wish, Wish::Power { .. });
-        tokio::spawn(faults::amid(Arc::clone(world), Arc::clone(desk), power));
+    // The schedule's own faults already hit the first operations.
+    if !matches!(goal, Goal::Members { .. }) {
+        let power = matches!(goal, Goal::Power { .. });
+        tokio::spawn(faults::during_operation(
+            Arc::clone(world),
+            Arc::clone(coordinators),
+            power,
+        ));
     }
 }
 
 /// A call ends without an answer when the coordinator dies, or is restored elsewhere.
-async fn ask(world: &World, desk: &Desk, wish: &Wish) -> Asked {
-    let mut charge = world.in_charge.subscribe();
-    let Some(coordinator) = desk.in_charge() else {
-        return Asked::Again;
+async fn ask(world: &World, coordinators: &Coordinators, goal: &Goal) -> Reply {
+    let mut active = world.active.subscribe();
+    let Some(coordinator) = coordinators.active() else {
+        return Reply::Again;
     };
-    let mut life = coordinator.seat().run.subscribe();
+    let mut restarts = coordinator.site().run.subscribe();
     let Some(engine) = coordinator.engine() else {
-        return Asked::Again;
+        return Reply::Again;
     };
     let answer = tokio::select! {
         biased;
-        _ = life.changed() => return Asked::Again,
-        _ = charge.changed() => return Asked::Again,
-        answer = wish.ask(&engine, world) => answer,
+        _ = restarts.changed() => return Reply::Again,
+        _ = active.changed() => return Reply::Again,
+        answer = goal.ask(&engine, world) => answer,
     };
     match answer {
         Ok(asked) => asked,
         Err(problem) => {
             let shown = problem.to_string();
-            world.lock().checks.public("a refusal", shown.as_bytes());
-            world.say(&format!("refused: {} {}", problem.code, problem.what));
-            Asked::Again
+            world
+                .lock()
+                .checks
+                .no_secret_in("a refusal", shown.as_bytes());
+            world.trace(&format!("refused: {} {}", problem.code, problem.what));
+            Reply::Again
         }
     }
 }
 
-async fn ended(world: &Arc<World>, desk: &Desk, wish: &Wish, id: &str) -> String {
+async fn ended(world: &Arc<World>, coordinators: &Coordinators, goal: &Goal, id: &str) -> String {
     loop {
-        tokio::time::sleep(LOOK).await;
-        come_back(world, wish).await;
-        let Some(engine) = desk.engine() else {
+        tokio::time::sleep(POLL).await;
+        replace_if_revoked(world, goal).await;
+        let Some(engine) = coordinators.engine() else {
             continue;
         };
         let request = ListOperationsRequest::default();
@@ -404,7 +417,10 @@ async fn ended(world: &Arc<World>, desk: &Desk, wish: &Wish, id: &str) -> String
         };
         if let Some(problem) = &operation.problem {
             let shown = problem.to_string();
-            world.lock().checks.public("a problem", shown.as_bytes());
+            world
+                .lock()
+                .checks
+                .no_secret_in("a problem", shown.as_bytes());
         }
         if operation.state != "running" {
             return operation.state;

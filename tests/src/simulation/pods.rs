@@ -1,11 +1,11 @@
-//! Machines of a Kubernetes cluster that die, or only seem to: a pod that must run once never runs twice, and is soon back.
+//! Nodes of a Kubernetes cluster die, or only seem to. A pod that must run once never runs twice, and is soon running again.
 //!
-//! A small simulation of this one rule, as the clusters of the large one are of etcd alone. Real are what the coordinator makes of
-//! reports, what the planner decides about dead nodes, and what an agent decides about the pods of its own. Machines, kubelets, the API
-//! and the network are models. Messages take no time: one that is late makes a node stop its pods earlier, and the coordinator wait.
+//! This is a small simulation of that one rule. The coordinator's reading of reports, the planner's decisions about dead nodes and the
+//! agent's fencing decisions are real. Machines, kubelets, the API and the network are modelled. Messages take no time: a late one would
+//! only make a node stop its pods earlier, or the coordinator wait longer.
 //!
-//! - [`machine`]: an agent and its kubelet; [`api`]: what the cluster knows; [`view`]: what agents report of it;
-//! - [`coordinator`]: decides; [`orders`]: does it; [`faults`]: what gets in the way; [`checks`]: what must hold.
+//! [`machine`] is an agent with its kubelet, [`api`] the cluster's objects, and [`report`] what agents see of them. [`coordinator`]
+//! decides, [`orders`] act, [`faults`] interfere, and [`checks`] holds the invariants.
 
 mod api;
 mod checks;
@@ -13,7 +13,7 @@ mod coordinator;
 mod faults;
 mod machine;
 mod orders;
-mod view;
+mod report;
 
 use super::random::Random;
 use super::trace::Trace;
@@ -27,8 +27,8 @@ use quorate_planner::quorum;
 
 const CONTROL_PLANES: usize = 3;
 const WORKERS: usize = 2;
-/// When a schedule begins: everything has run for a while.
-const BEGINS_MS: u64 = 1_000_000;
+/// A schedule begins after everything has run for a while.
+const START_MS: u64 = 1_000_000;
 const STEP_MS: u64 = 100;
 
 #[derive(Debug)]
@@ -37,21 +37,21 @@ pub struct Report {
     pub lines: Vec<String>,
 }
 
-/// The time of a schedule, its chance, and what happened in it.
+/// The clock, the random number generator and the trace of a schedule.
 pub struct Run {
     now: u64,
     random: Random,
-    /// One machine is lost, for long, and all else is well and quick.
+    /// One machine is lost for a long time, and everything else is healthy and fast.
     calm: bool,
     trace: Trace,
 }
 
 impl Run {
-    fn say(&mut self, line: &str) {
-        self.trace.add(self.now - BEGINS_MS, line);
+    fn trace(&mut self, line: &str) {
+        self.trace.add(self.now - START_MS, line);
     }
 
-    /// A moment that is so far from now.
+    /// A random time in this range from now.
     fn later(&mut self, (low_ms, high_ms): (u64, u64)) -> u64 {
         self.now + self.random.between(low_ms, high_ms)
     }
@@ -65,7 +65,7 @@ struct World {
     faults: Faults,
 }
 
-/// The coordinator decides by this: the planner's [`quorate_planner::dead::next`], or one that lacks a rule.
+/// `decide` is the planner's [`quorate_planner::dead::next`], or a variant that lacks a rule.
 pub fn run(seed: u64, decide: Decide, keep_trace: bool) -> Result<Report> {
     let mut world = World::new(seed, decide, keep_trace)?;
     let violation = loop {
@@ -86,7 +86,7 @@ impl World {
     fn new(seed: u64, decide: Decide, keep_trace: bool) -> Result<Self> {
         let mut random = Random::new(seed ^ 5);
         let mut run = Run {
-            now: BEGINS_MS,
+            now: START_MS,
             calm: random.chance(250),
             random,
             trace: Trace::new(keep_trace),
@@ -107,7 +107,7 @@ impl World {
 
     fn step(&mut self) {
         self.run.now += STEP_MS;
-        self.faults.strike(
+        self.faults.inject(
             &mut self.run,
             &mut self.machines,
             &self.api,
@@ -137,8 +137,8 @@ impl World {
         Truth {
             runs_on: runs.map(|it| it.name.as_str()).collect(),
             lost: self.faults.lost(self.run.now),
-            in_order_for_ms: self.faults.over_for_ms(self.run.now, &self.machines),
-            taken_back: back && self.api.has_all() && self.coordinator.rests(),
+            fault_free_for_ms: self.faults.over_for_ms(self.run.now, &self.machines),
+            all_in_service: back && self.api.all_in_service() && self.coordinator.is_idle(),
         }
     }
 }

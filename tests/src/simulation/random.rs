@@ -1,4 +1,4 @@
-//! All chance of a schedule. The generator is written out, so that a seed means the same in every build.
+//! The random number generator. It is written out here, so that a seed means the same in every build.
 
 /// SplitMix64.
 pub struct Random(u64);
@@ -16,7 +16,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// From `low` to `high`, both included.
+    /// Both bounds are inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }
@@ -27,5 +27,15 @@ impl Random {
 
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[(self.next() % of.len() as u64) as usize]
+    }
+}
+
+impl quorate_model::Randomness for Random {
+    fn next(&mut self) -> u64 {
+        Random::next(self)
+    }
+
+    fn delay_ms(&mut self, low: u64, high: u64) -> u64 {
+        self.between(low, high)
     }
 }

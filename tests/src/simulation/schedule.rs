@@ -1,41 +1,41 @@
-//! One schedule, from its seed to its verdict.
+//! Runs one schedule, from its seed to its verdict.
 
 use super::agent;
 use super::broken::Missing;
-use super::coordinator::Desk;
+use super::coordinator::Coordinators;
 use super::coverage::Coverage;
 use super::faults;
+use super::goals::{
+    BALANCER, BALANCER_ADDRESS, Goal, NodeState, address_of, name_of, unsettled, voters_of,
+};
+use super::host::Host;
 use super::log::Log;
-use super::machine::Machine;
 use super::operator::operate;
 use super::random::Random;
-use super::seat::SEATS;
-use super::storage::Says;
-use super::wish::{
-    BALANCER, BALANCER_ADDRESS, Leaver, Wish, address_of, name_of, unsettled, voters_of,
-};
-use super::world::World;
+use super::site::SITES;
+use super::state::World;
+use super::storage::Answer;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Once the faults have stopped, everything wished is there within this time, without a hand.
+/// After the faults have ended, all goals are met within this time.
 pub const CONVERGES_WITHIN: Duration = Duration::from_secs(600);
-/// What is wished is done by then in spite of them, or without them.
+/// The faults end after this time at the latest.
 const FAULTS_END: Duration = Duration::from_secs(900);
-/// After that everything stays as it is for this long.
+/// After convergence, nothing may change for this long.
 const REST: Duration = Duration::from_secs(20);
-/// Writing logs takes as long as all the rest.
+/// Only one in this many schedules is logged, because logging doubles the time.
 const LOGGED_EVERY: u64 = 16;
-const LOOK: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub keep_trace: bool,
     pub missing: Option<Missing>,
-    /// Instead of what the seed would have.
-    pub wishes: Option<Vec<Wish>>,
+    /// Replaces the goals of the seed.
+    pub goals: Option<Vec<Goal>>,
 }
 
 #[derive(Debug)]
@@ -46,12 +46,12 @@ pub struct Report {
     pub violations: Vec<String>,
     pub faults: BTreeMap<&'static str, u64>,
     pub coverage: Coverage,
-    /// From the end of the faults.
+    /// The time from the end of the faults to convergence.
     pub converged_ms: u64,
     pub lines: Vec<String>,
 }
 
-/// Runs in a folder of its own, which is gone afterwards. The runtime has one thread, and time stands still while anything runs.
+/// Runs in a temporary folder, on one thread. Virtual time advances only while all tasks wait.
 pub fn run(seed: u64, scratch: &Path, options: Options) -> std::io::Result<Report> {
     let folder = tempfile::Builder::new()
         .prefix("quorate-simulation-")
@@ -63,18 +63,18 @@ pub fn run(seed: u64, scratch: &Path, options: Options) -> std::io::Result<Repor
     let log = Log::default();
     let logged = seed.is_multiple_of(LOGGED_EVERY);
     let subscriber = logged.then(|| log.subscriber());
-    let told = subscriber.map(tracing::subscriber::set_default);
-    let report = runtime.block_on(play(seed, folder.path(), &options, &log));
-    drop(told);
-    // Tasks of dead processes hold what they held.
+    let guard = subscriber.map(tracing::subscriber::set_default);
+    let report = runtime.block_on(run_schedule(seed, folder.path(), &options, &log));
+    drop(guard);
+    // Frees what the tasks of dead processes still hold.
     drop(runtime);
     Ok(report)
 }
 
-fn wishes_of(random: &mut Random) -> Vec<Wish> {
+fn goals_of(random: &mut Random) -> Vec<Goal> {
     let balancer = random.chance(400);
-    let members = |count| Wish::Members { count, balancer };
-    let mut wishes = match random.between(0, 9) {
+    let members = |count| Goal::Members { count, balancer };
+    let mut goals = match random.between(0, 9) {
         0 => vec![members(1)],
         1 | 2 => vec![members(1), members(3)],
         3..=5 => vec![members(3)],
@@ -82,76 +82,76 @@ fn wishes_of(random: &mut Random) -> Vec<Wish> {
         _ => vec![members(5)],
     };
     if balancer && random.chance(500) {
-        wishes.push(Wish::Rotation);
+        goals.push(Goal::Rotation);
     }
-    let (members, rotated) = (voters_of(&wishes).len(), wishes.contains(&Wish::Rotation));
+    let (members, rotated) = (voters_of(&goals).len(), goals.contains(&Goal::Rotation));
     if members > 1 && random.chance(500) {
-        wishes.push(leave(random, members, rotated));
+        goals.push(leave(random, members, rotated));
     } else if random.chance(400) {
-        wishes.extend(recovery(random, members));
+        goals.extend(recovery(random, members));
     }
     if random.chance(300) {
-        wishes.push(Wish::Power { on: false });
+        goals.push(Goal::Power { on: false });
         if random.chance(750) {
-            wishes.push(Wish::Power { on: true });
+            goals.push(Goal::Power { on: true });
         }
     }
-    wishes
+    goals
 }
 
-/// Somebody leaves whom the others can do without. The first node's own address is the endpoint until that is rotated.
-fn leave(random: &mut Random, members: usize, rotated: bool) -> Wish {
+/// Removes a member that the others do not need. The first node's address is the endpoint unless that was rotated.
+fn leave(random: &mut Random, members: usize, rotated: bool) -> Goal {
     let first = if rotated { 1 } else { 2 };
     let node = random.between(first, members as u64) as usize;
     let other = Some(members + 1);
     let same = Some(node);
     let (state, successor) = *random.pick(&[
-        (Leaver::Living, None),
-        (Leaver::Living, other),
-        (Leaver::Living, same),
-        (Leaver::Dead, None),
-        (Leaver::Dead, other),
-        (Leaver::Dead, same),
-        (Leaver::Reinstalled, same),
+        (NodeState::Living, None),
+        (NodeState::Living, other),
+        (NodeState::Living, same),
+        (NodeState::Dead, None),
+        (NodeState::Dead, other),
+        (NodeState::Dead, same),
+        (NodeState::Reinstalled, same),
     ]);
-    Wish::Leave {
+    Goal::Leave {
         node,
         state,
         successor,
     }
 }
 
-/// The quorum is lost, or the data is bad: then it goes back to a snapshot that was taken before.
-fn recovery(random: &mut Random, members: usize) -> Vec<Wish> {
+/// Either the quorum is lost or the data is bad. Bad data is replaced by an earlier snapshot.
+fn recovery(random: &mut Random, members: usize) -> Vec<Goal> {
     let lost = members > 1 && random.chance(700);
     let back = !lost || random.chance(300);
-    // So many that the others are no quorum.
+    // Lose so many nodes that the rest have no quorum.
     let gone = match lost {
         true => (members.div_ceil(2).max(2)..=members).collect(),
         false => Vec::new(),
     };
-    let before = back.then_some(Wish::Snapshot);
-    let recovery = Wish::Recovery { gone, back };
+    let before = back.then_some(Goal::Snapshot);
+    let recovery = Goal::Recovery { gone, back };
     before.into_iter().chain([recovery]).collect()
 }
 
-async fn play(seed: u64, folder: &Path, options: &Options, log: &Log) -> Report {
-    let wishes = options.wishes.clone();
-    let wishes = wishes.unwrap_or_else(|| wishes_of(&mut Random::new(seed ^ 3)));
+async fn run_schedule(seed: u64, folder: &Path, options: &Options, log: &Log) -> Report {
+    let goals = options.goals.clone();
+    let goals = goals.unwrap_or_else(|| goals_of(&mut Random::new(seed ^ 3)));
     let mut random = Random::new(seed ^ 4);
-    // In some schedules the coordinator is restored elsewhere.
-    let places = if random.chance(150) { SEATS } else { 1 };
-    // In others crashes go on until all is done that is wished.
+    // In some schedules the coordinator is restored at a second site.
+    let sites = if random.chance(150) { SITES } else { 1 };
+    // In some schedules the crashes continue until all goals are met.
     let late = random.chance(500);
-    let world = World::new(seed, folder.to_owned(), options.keep_trace, places);
-    let most = wishes.iter().map(|wish| match wish {
-        Wish::Members { count, .. } => *count,
-        Wish::Rotation | Wish::Snapshot | Wish::Recovery { .. } | Wish::Power { .. } => 0,
-        Wish::Leave { successor, .. } => successor.unwrap_or_default(),
+    let world = World::new(seed, folder.to_owned(), options.keep_trace, sites);
+    let most = goals.iter().map(|goal| match goal {
+        Goal::Members { count, .. } => *count,
+        Goal::Rotation | Goal::Snapshot | Goal::Recovery { .. } | Goal::Power { .. } => 0,
+        Goal::Leave { successor, .. } => successor.unwrap_or_default(),
     });
-    let balancer = wishes
+    let balancer = goals
         .iter()
-        .any(|wish| matches!(wish, Wish::Members { balancer: true, .. }));
+        .any(|goal| matches!(goal, Goal::Members { balancer: true, .. }));
     let mut machines: Vec<(String, String)> = (1..=most.max().unwrap_or_default())
         .map(|n| (name_of(n), address_of(n)))
         .collect();
@@ -159,68 +159,66 @@ async fn play(seed: u64, folder: &Path, options: &Options, log: &Log) -> Report 
         machines.push((BALANCER.to_owned(), BALANCER_ADDRESS.to_owned()));
     }
     for (name, address) in &machines {
-        let mut machine = Machine::new(name, address);
-        machine.alive = true;
-        world.lock().machines.insert(name.clone(), machine);
+        world.lock().model.add_node(name, address, Host::default());
         agent::start(&world, name);
     }
     let decide = options.missing.map(Missing::decide);
-    let desk = Desk::new(&world, decide.as_ref());
-    desk.start();
-    let operator = operate(Arc::clone(&world), Arc::clone(&desk), wishes.clone());
+    let coordinators = Coordinators::new(&world, decide.as_ref());
+    coordinators.start();
+    let operator = operate(Arc::clone(&world), Arc::clone(&coordinators), goals.clone());
     let operator = tokio::spawn(operator);
     let operating = operator.abort_handle();
     let injected = async {
-        faults::inject(Arc::clone(&world), Arc::clone(&desk), seed).await;
+        faults::inject(Arc::clone(&world), Arc::clone(&coordinators), seed).await;
         while late && !operating.is_finished() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL).await;
         }
     };
     tokio::select! {
         biased;
         () = violated(&world) => {}
         () = injected => {}
-        () = faults::at_changes(&world, &desk) => {}
+        () = faults::at_changes(&world, &coordinators) => {}
         () = tokio::time::sleep(FAULTS_END) => {}
     }
-    mend(&world, &desk);
+    end_faults(&world, &coordinators);
     let over = world.elapsed_ms();
-    let rests = async {
+    let converges = async {
         let ended = operator.await.is_ok();
-        while unsettled(&wishes, &world).is_some() {
-            tokio::time::sleep(LOOK).await;
+        while unsettled(&goals, &world).is_some() {
+            tokio::time::sleep(POLL).await;
         }
         ended
     };
     let converged = tokio::select! {
         biased;
         () = violated(&world) => true,
-        ended = rests => ended,
+        ended = converges => ended,
         () = tokio::time::sleep(CONVERGES_WITHIN) => false,
     };
     let converged_ms = world.elapsed_ms().saturating_sub(over);
     if world.lock().checks.violations().is_empty() {
         match converged {
-            true => settle(&world, &wishes).await,
+            true => stays_converged(&world, &goals).await,
             false => {
-                let line = format!("no convergence: {}", stands(&world, &wishes));
+                let line = format!("no convergence: {}", describe(&world, &goals));
                 world.lock().checks.violated(line);
             }
         }
     }
-    for seat in &world.seats {
-        let in_charge = world.charge().is_some_and(|it| std::ptr::eq(it, seat));
-        let contents = seat.disk.contents();
-        world.lock().checks.disk(&contents, in_charge);
+    for site in &world.sites {
+        let active = world.active_site().is_some_and(|it| std::ptr::eq(it, site));
+        let contents = site.disk.contents();
+        world.lock().checks.disk(&contents, active);
     }
-    files(&world, folder);
-    world.lock().checks.public("the log", &log.bytes());
+    check_files(&world, folder);
+    world.lock().checks.no_secret_in("the log", &log.bytes());
     operating.abort();
     let mut coverage = Coverage::default();
-    for seat in &world.seats {
-        coverage.merge(&seat.witness().coverage);
+    for site in &world.sites {
+        coverage.merge(&site.recorder().coverage);
     }
-    desk.crash();
+    coordinators.crash();
     let mut state = world.lock();
     Report {
         seed,
@@ -236,42 +234,47 @@ async fn play(seed: u64, folder: &Path, options: &Options, log: &Log) -> Report 
 
 async fn violated(world: &World) {
     while world.lock().checks.violations().is_empty() {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL).await;
     }
 }
 
-/// The environment lets go. What died is started again, as it would be by systemd and by whoever owns the machines.
-fn mend(world: &Arc<World>, desk: &Desk) {
-    world.say("the faults are over");
+/// Ends the faults and restarts what has died, as systemd and the machines' owner would.
+fn end_faults(world: &Arc<World>, coordinators: &Coordinators) {
+    world.trace("the faults are over");
     {
         let mut state = world.lock();
         state.faults_over = true;
-        state.storage = Says::Yes;
+        state.storage = Answer::Yes;
     }
-    let names: Vec<String> = world.lock().machines.keys().cloned().collect();
+    let names: Vec<String> = world.names();
     for name in names {
-        let alive = world.lock().machines.get(&name).is_some_and(|it| it.alive);
+        let alive = world
+            .lock()
+            .model
+            .nodes
+            .get(&name)
+            .is_some_and(|it| it.alive);
         if !alive {
             world.power_on(&name);
         }
         agent::start(world, &name);
     }
-    desk.start();
+    coordinators.start();
 }
 
-/// Nothing goes wrong at rest either, and all is as wished.
-async fn settle(world: &World, wishes: &[Wish]) {
+/// Checks that the goals stay met while the cluster is idle.
+async fn stays_converged(world: &World, goals: &[Goal]) {
     tokio::time::sleep(REST).await;
-    if let Some(why) = unsettled(wishes, world) {
-        let line = format!("{wishes:?} were met and are not: {why}");
+    if let Some(why) = unsettled(goals, world) {
+        let line = format!("{goals:?} are no longer met: {why}");
         world.lock().checks.violated(line);
     }
 }
 
-fn stands(world: &World, wishes: &[Wish]) -> String {
-    let unmet = unsettled(wishes, world).unwrap_or_default();
+fn describe(world: &World, goals: &[Goal]) -> String {
+    let unmet = unsettled(goals, world).unwrap_or_default();
     let state = world.lock();
-    let members = state.clusters.iter().flat_map(|it| &it.members);
+    let members = state.model.members().iter();
     let learners: Vec<&str> = members
         .filter(|it| it.learner)
         .map(|it| it.peer_url.as_str())
@@ -279,8 +282,8 @@ fn stands(world: &World, wishes: &[Wish]) -> String {
     format!("{}; learners {learners:?}", unmet)
 }
 
-/// No secret is on an agent's disk either: what lies in memory only is not looked at.
-fn files(world: &World, folder: &Path) {
+/// Checks that no secret is on an agent's disk. The `run` folders are skipped, because they are in memory on a real node.
+fn check_files(world: &World, folder: &Path) {
     let mut folders = vec![folder.to_owned()];
     while let Some(next) = folders.pop() {
         for entry in std::fs::read_dir(next).into_iter().flatten().flatten() {
@@ -289,7 +292,7 @@ fn files(world: &World, folder: &Path) {
                 folders.push(path);
             } else if let Ok(bytes) = std::fs::read(&path) {
                 let place = path.display().to_string();
-                world.lock().checks.public(&place, &bytes);
+                world.lock().checks.no_secret_in(&place, &bytes);
             }
         }
     }

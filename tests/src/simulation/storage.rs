@@ -1,58 +1,50 @@
-//! Storage that has a quorum of its own, as far as quorate knows it: it says yes, or no, or nothing.
+//! A storage system with a quorum of its own, as quorate sees it: it answers yes or no, or it does not answer.
 
-use super::orders::{Outcome, Step, Worker};
-use super::world::World;
+use super::orders::{Abort, Worker};
+use super::state::World;
 use quorate_agent::orders::storage::NO;
-use quorate_proto::v1::{CheckStorage, OrderResult, Problem};
+use quorate_proto::v1::{CheckStorage, Problem};
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Says {
+pub enum Answer {
     #[default]
     Yes,
     No,
-    Nothing,
+    Silence,
 }
 
-/// The operator's own program on a member.
-pub async fn ask(worker: &Worker, it: &CheckStorage) -> Step<Outcome> {
-    worker.take(5, 300).await?;
+/// Runs the operator's check command on a member.
+pub async fn check(worker: &Worker, order: &CheckStorage) -> Result<(), Abort> {
+    worker.work(5, 300).await?;
     let world = &worker.world;
-    if world.lock().storage == Says::Nothing {
-        let patience = u64::from(it.within_seconds) * 1_000;
-        worker.take(patience, patience).await?;
-        return Ok(Err(Problem::new("tool-timeout", "no answer in time")));
+    if world.lock().storage == Answer::Silence {
+        let timeout_ms = u64::from(order.within_seconds) * 1_000;
+        worker.work(timeout_ms, timeout_ms).await?;
+        return Err(Problem::new("tool-timeout", "the storage check timed out").into());
     }
-    let now = world.now_ms();
     let mut state = world.lock();
-    let yes = state.storage == Says::Yes;
-    state.checks.storage_said(&it.node, now, yes);
-    Ok(match yes {
-        true => Ok((OrderResult::default(), None)),
-        false => Err(Problem::new(NO, "data would be on too few machines")),
-    })
+    let yes = state.storage == Answer::Yes;
+    (state.checks).storage_answered(&order.node, world.now_ms(), yes);
+    match yes {
+        true => Ok(()),
+        false => Err(Problem::new(NO, "too few replicas would remain").into()),
+    }
 }
 
-/// It heals, or comes back, after a while.
-pub async fn objects(world: &World) {
-    let says = {
-        let mut state = world.lock();
-        if state.faults_over {
-            return;
-        }
-        match state.random.between(0, 3) {
-            0 => Says::No,
-            1 => Says::Nothing,
-            _ => return,
-        }
-    };
-    let kind = match says {
-        Says::No => "storage says no",
-        Says::Yes | Says::Nothing => "storage is silent",
+/// Makes the storage unhealthy or silent for a while, in half of all calls.
+pub async fn disturb(world: &World) {
+    if world.lock().faults_over {
+        return;
+    }
+    let (answer, kind) = match world.lock().random.between(0, 3) {
+        0 => (Answer::No, "storage says no"),
+        1 => (Answer::Silence, "storage is silent"),
+        _ => return,
     };
     let ms = world.lock().random.between(100, 60_000);
     world.fault(kind, &format!("for {ms} ms"));
-    world.lock().storage = says;
+    world.lock().storage = answer;
     tokio::time::sleep(Duration::from_millis(ms)).await;
-    world.lock().storage = Says::Yes;
+    world.lock().storage = Answer::Yes;
 }

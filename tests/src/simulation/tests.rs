@@ -1,27 +1,27 @@
-//! Schedules as part of the ordinary tests, and proof that the checks bite.
+//! Runs schedules with the ordinary tests, and proves that the checks detect broken coordinators.
 
 use super::broken::{Missing, without_fence_time};
 use super::checks::{Checks, Membership, Voter};
 use super::command::{run_all, scratch};
+use super::goals::{Goal, NodeState};
 use super::pods;
 use super::schedule::{Options, run};
-use super::wish::{Leaver, Wish};
 use quorate_planner::dead;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{AddMember, Order};
 use ulid::Ulid;
 
-/// For `cargo test` by itself: `tests/run` goes through thousands beside it.
-const ORDINARY: u64 = 40;
+/// The number for `cargo test` alone: `tests/run` runs thousands more.
+const SCHEDULES: u64 = 40;
 const JOBS: usize = 2;
-/// Of machines that die, which take a small part of that.
-const OF_PODS: u64 = 200;
+/// The simulation of pods is much faster.
+const POD_SEEDS: u64 = 200;
 
 #[test]
 fn schedules_keep_the_invariants() {
-    let sum = run_all(1..=ORDINARY, JOBS, false).expect("run");
+    let sum = run_all(1..=SCHEDULES, JOBS, false).expect("run");
     assert_eq!(sum.failed, vec![], "of {} schedules", sum.schedules);
-    assert_eq!(sum.schedules, ORDINARY);
+    assert_eq!(sum.schedules, SCHEDULES);
     assert!(sum.faults.len() >= 8, "{:?}", sum.faults);
 }
 
@@ -36,19 +36,19 @@ fn the_same_seed_is_the_same_schedule() {
     }
 }
 
-fn members(count: usize) -> Wish {
-    Wish::Members {
+fn members(count: usize) -> Goal {
+    Goal::Members {
         count,
         balancer: false,
     }
 }
 
-/// The first seed at which a coordinator without this rule is caught.
-fn caught(missing: Missing, wishes: &[Wish], expected: &str) -> u64 {
+/// Returns the first seed that catches a coordinator without this rule.
+fn caught(missing: Missing, goals: &[Goal], expected: &str) -> u64 {
     let found = (1..=SEEDS).find(|seed| {
         let options = Options {
             missing: Some(missing),
-            wishes: Some(wishes.to_vec()),
+            goals: Some(goals.to_vec()),
             ..Options::default()
         };
         let report = run(*seed, &scratch(), options).expect("run");
@@ -57,7 +57,7 @@ fn caught(missing: Missing, wishes: &[Wish], expected: &str) -> u64 {
     found.unwrap_or_else(|| panic!("{missing:?} is not caught within {SEEDS} seeds"))
 }
 
-/// A coordinator without a rule is caught within this many.
+/// A broken coordinator must be caught within this many seeds.
 const SEEDS: u64 = 200;
 
 #[test]
@@ -67,22 +67,26 @@ fn joins_that_are_not_serialized_are_caught() {
 }
 
 #[test]
-fn ghosts_that_stay_are_caught() {
-    let seed = caught(Missing::GhostCleanup, &[members(3)], "no convergence");
+fn stale_learners_that_stay_are_caught() {
+    let seed = caught(
+        Missing::StaleLearnerCleanup,
+        &[members(3)],
+        "no convergence",
+    );
     println!("caught by seed {seed}");
 }
 
 #[test]
-fn a_target_that_is_not_looked_at_is_caught() {
+fn an_addition_that_ignores_voter_health_is_caught() {
     let seed = caught(Missing::Target, &[members(3), members(5)], "is added to");
     println!("caught by seed {seed}");
 }
 
 #[test]
-fn storage_that_is_not_asked_is_caught() {
-    let leave = Wish::Leave {
+fn a_skipped_storage_check_is_caught() {
+    let leave = Goal::Leave {
         node: 3,
-        state: Leaver::Living,
+        state: NodeState::Living,
         successor: None,
     };
     let seed = caught(Missing::Storage, &[members(3), leave], "was not asked");
@@ -91,7 +95,7 @@ fn storage_that_is_not_asked_is_caught() {
 
 #[test]
 fn no_pod_runs_twice() {
-    for seed in 1..=OF_PODS {
+    for seed in 1..=POD_SEEDS {
         let report = pods::run(seed, dead::next, false).expect("run");
         assert_eq!(report.violation, None, "seed {seed}");
     }
@@ -109,9 +113,9 @@ fn nodes_without_the_time_to_stop_their_pods_are_caught() {
     println!("caught by seed {seed}");
 }
 
-/// Three voters, the second down for this long: whether removing the third, and stopping it ahead of that, is held against us.
+/// Of three voters, the second may be down. Stopping or removing the third is then a violation.
 #[test]
-fn the_checks_know_an_unsafe_removal() {
+fn the_checks_detect_an_unsafe_removal() {
     let voter = |member, down_for_ms| Voter {
         member,
         up: down_for_ms == 0,

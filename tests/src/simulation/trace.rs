@@ -1,4 +1,4 @@
-//! What happened, in order. Its hash tells two runs apart; its lines are kept only where somebody wants to read them.
+//! The events of a schedule, in order. The hash identifies a run; the lines are kept only on request.
 
 const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const PRIME: u64 = 0x0000_0100_0000_01b3;

@@ -1,29 +1,29 @@
-//! What the cluster knows: its nodes' leases and taints, and one pod of a StatefulSet, which is made anew only once the old one is deleted.
+//! The Kubernetes API: the nodes' Leases and taints, and one pod of a StatefulSet, which is recreated only after it was deleted.
 
-use super::{BEGINS_MS, CONTROL_PLANES, Run, WORKERS};
+use super::{CONTROL_PLANES, Run, START_MS, WORKERS};
 use std::ops::Range;
 
-/// Without a renewal for so long a node is not ready any more.
+/// A node is not ready after this long without a Lease renewal.
 const READY_MS: u64 = 40_000;
 const SCHEDULED_MS: u64 = 500;
 
 pub struct Node {
     /// When its lease was last renewed.
     pub renewed: u64,
-    /// Declared out of service.
+    /// The node has the out-of-service taint.
     pub tainted: bool,
 }
 
 pub struct Pod {
-    /// Grows with each pod of this name.
+    /// Increases with each pod of this name.
     pub uid: u64,
     pub node: Option<usize>,
-    /// When it was made, or came to its node.
+    /// When the pod was created or scheduled.
     pub since: u64,
 }
 
 impl Pod {
-    /// This one is deleted, without a word from its node.
+    /// Force-deletes the pod, and the StatefulSet creates the next one.
     pub fn replace(&mut self, now: u64) {
         *self = Pod {
             uid: self.uid + 1,
@@ -36,14 +36,14 @@ impl Pod {
 pub struct Api {
     pub nodes: Vec<Node>,
     pub pod: Pod,
-    /// Where the pod may run: in some clusters on control planes as well.
+    /// The nodes that may run the pod. In some schedules they include the control planes.
     hosts: Range<usize>,
 }
 
 impl Api {
     pub fn new(run: &mut Run) -> Self {
         let node = |_| Node {
-            renewed: BEGINS_MS,
+            renewed: START_MS,
             tainted: false,
         };
         let first = match run.random.chance(300) {
@@ -55,7 +55,7 @@ impl Api {
             pod: Pod {
                 uid: 1,
                 node: None,
-                since: BEGINS_MS,
+                since: START_MS,
             },
             hosts: first..CONTROL_PLANES + WORKERS,
         }
@@ -65,13 +65,12 @@ impl Api {
         now - self.nodes[at].renewed < READY_MS
     }
 
-    /// As Kubernetes writes it, in microseconds.
+    /// The Lease's renewal time in microseconds.
     pub fn lease_us(&self, at: usize) -> i64 {
         i64::try_from(self.nodes[at].renewed * 1_000).unwrap_or(i64::MAX)
     }
 
-    /// No node is out of service.
-    pub fn has_all(&self) -> bool {
+    pub fn all_in_service(&self) -> bool {
         self.nodes.iter().all(|it| !it.tainted)
     }
 
@@ -86,6 +85,6 @@ impl Api {
         }
         let at = *run.random.pick(&able);
         (self.pod.node, self.pod.since) = (Some(at), run.now);
-        run.say(&format!("pod {} is for n{}", self.pod.uid, at + 1));
+        run.trace(&format!("pod {} is for n{}", self.pod.uid, at + 1));
     }
 }

@@ -1,26 +1,25 @@
-//! What must hold of the pod, seen from outside. Like the checks of the large simulation it knows nothing of the planner, of facts or steps.
+//! The invariants of the pod. Like those of the large simulation, they use nothing of the planner.
 
-/// What is promised of a pod whose node is lost while all else is well.
+/// If only the pod's node is lost, the pod runs elsewhere within this time.
 const ELSEWHERE_MS: u64 = 30_000;
-/// From when everybody reaches everybody again until all is as before.
+/// Everything is back to normal within this time after the last fault.
 const BACK_MS: u64 = 120_000;
 
-/// The world as it is, not as somebody knows it.
+/// The true state.
 pub struct Truth<'a> {
-    /// Machines on which the pod's containers run.
+    /// The machines on which the pod's containers run.
     pub runs_on: Vec<&'a str>,
-    /// The only machine that anything has happened to, and for how long it has been lost.
+    /// The lost machine of a calm schedule, and for how long it has been lost.
     pub lost: Option<(&'a str, u64)>,
-    /// For how long nothing has been broken, and nothing will be; none while something may.
-    pub in_order_for_ms: Option<u64>,
-    /// Every node may run pods, by its own word and by the cluster's.
-    pub taken_back: bool,
+    /// The time since the last fault ended, or `None` while more may come.
+    pub fault_free_for_ms: Option<u64>,
+    /// Every node may run pods, according to both its agent and the API.
+    pub all_in_service: bool,
 }
 
 impl Truth<'_> {
-    /// Nothing more can happen.
     pub fn is_over(&self) -> bool {
-        self.in_order_for_ms.is_some() && self.taken_back && self.runs_on.len() == 1
+        self.fault_free_for_ms.is_some() && self.all_in_service && self.runs_on.len() == 1
     }
 }
 
@@ -34,6 +33,7 @@ pub fn broken(truth: &Truth<'_>) -> Option<String> {
     {
         return Some(format!("{node} is lost, and its pod runs nowhere else"));
     }
-    let late = truth.in_order_for_ms.is_some_and(|it| it > BACK_MS);
-    (late && !truth.is_over()).then(|| format!("not all is as before; the pod runs on {on:?}"))
+    let late = truth.fault_free_for_ms.is_some_and(|it| it > BACK_MS);
+    (late && !truth.is_over())
+        .then(|| format!("the cluster has not recovered; the pod runs on {on:?}"))
 }

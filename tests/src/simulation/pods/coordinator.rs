@@ -1,11 +1,11 @@
-//! The coordinator: what it makes of reports is real, and so is the decision. What it keeps of that is a model of `engine/dead.rs`.
+//! The coordinator. Its reading of reports and its decision are real; what it records about dead nodes is modelled on the engine.
 
 use super::api::Api;
 use super::machine::{Clock, Machine};
 use super::orders::{Order, State};
-use super::view;
+use super::report;
 use super::{CONTROL_PLANES, Run, WORKERS};
-use crate::simulation::wish::{address_of, name_of};
+use crate::simulation::goals::{address_of, name_of};
 use anyhow::{Result, anyhow};
 use quorate::engine::agents::AgentState;
 use quorate::engine::observe::{self, FRESH_AT_REST_MS, Sources};
@@ -23,12 +23,12 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A session of which nothing is heard for so long has ended.
+/// A session ends after this long without a message.
 const SESSION_MS: u64 = 10_000;
-/// At rest, and while control planes look at a suspect for it.
+/// The interval of rounds at rest, and while a node is suspected.
 const ROUND_MS: u64 = 1_000;
 const CLOSE_ROUND_MS: u64 = 500;
-/// Two thirds of all schedules are of clusters whose nodes stop their own pods.
+/// In two thirds of all schedules, nodes fence themselves.
 const POLICIES: [&str; 6] = [
     "{}",
     "{policy: taint}",
@@ -55,10 +55,10 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// All nodes have joined, and have taken on the duty that the policy asks of them.
+    /// All nodes have joined, and fencing is armed if the policy asks for it.
     pub fn new(decide: Decide, run: &mut Run) -> Result<Self> {
         let policy = *run.random.pick(&POLICIES);
-        run.say(&format!("machines that die, with deadNodes: {policy}"));
+        run.trace(&format!("machines that die, with deadNodes: {policy}"));
         let spec = resolve(&file(policy), &BTreeMap::new(), &|_| None)
             .map_err(|problems| anyhow!("the cluster file is wrong: {problems:?}"))?;
         let mut record: ClusterRecord = serde_json::from_value(json!({
@@ -100,8 +100,8 @@ impl Coordinator {
         dead::fence_ms(&self.intent)
     }
 
-    /// Nobody is out of service, or on the way there or back.
-    pub fn rests(&self) -> bool {
+    /// No node is out of service, and no order is running.
+    pub fn is_idle(&self) -> bool {
         self.orders.is_empty() && self.record.out_of_service.is_empty()
     }
 
@@ -111,7 +111,7 @@ impl Coordinator {
         }
     }
 
-    /// It knows what is on record, and nothing else.
+    /// Forgets everything that is not in the record.
     pub fn restart(&mut self, now: u64) {
         self.started_ms = self.clock.ms(now);
         self.tracker = Tracker::default();
@@ -120,9 +120,9 @@ impl Coordinator {
         self.agents = nodes.map(|it| unheard(&it.name.0)).collect();
     }
 
-    /// `api`: if it serves.
+    /// `api` is `None` if it has no quorum.
     pub fn step(&mut self, run: &mut Run, machines: &[Machine], mut api: Option<&mut Api>) {
-        self.go_on(run, machines, api.as_deref_mut());
+        self.advance_orders(run, machines, api.as_deref_mut());
         if run.now < self.next {
             return;
         }
@@ -145,7 +145,7 @@ impl Coordinator {
             if agent.connected && machine.is_member() && machine.reaches_coordinator(now) {
                 let api = api.filter(|_| machine.reaches_others(now));
                 let (members, suspects) = (&self.members, &self.suspects);
-                let report = view::report(machine.at, now, machines, api, members, suspects);
+                let report = report::of(machine.at, now, machines, api, members, suspects);
                 agent.reported_ms = now_ms;
                 agent.report = Some(Arc::new(report));
             }
@@ -189,10 +189,10 @@ impl Coordinator {
         }
     }
 
-    /// Who is to be out of service is on record before the order is sent.
+    /// A node is recorded as out of service before the order is sent.
     fn begin(&mut self, run: &mut Run, step: &SideStep, facts: &Facts, now: Time) {
         let (on, subject) = step.nodes();
-        run.say(&format!("{:?} {subject} through {on}", step.kind()));
+        run.trace(&format!("{:?} {subject} through {on}", step.kind()));
         let lease = facts.node(subject).life.lease.known().copied();
         let lease_us = lease.unwrap_or_default().renewed_us;
         if step.kind() == StepKind::TaintNode {
@@ -207,7 +207,7 @@ impl Coordinator {
         }
     }
 
-    fn go_on(&mut self, run: &mut Run, machines: &[Machine], mut api: Option<&mut Api>) {
+    fn advance_orders(&mut self, run: &mut Run, machines: &[Machine], mut api: Option<&mut Api>) {
         for mut order in std::mem::take(&mut self.orders) {
             let reached = machines[order.on].reaches_others(run.now);
             match order.step(run, api.as_deref_mut().filter(|_| reached)) {
@@ -216,7 +216,7 @@ impl Coordinator {
                     let name = name_of(order.subject + 1);
                     self.record.out_of_service.remove(&name);
                 }
-                // The next round sees to what is left.
+                // The next round handles what is left.
                 State::Done | State::Failed => {}
             }
         }

@@ -1,4 +1,4 @@
-//! What gets in the way: lost power, cut lines, and a coordinator that starts anew.
+//! The faults: power cuts, network cuts and coordinator restarts.
 
 use super::Run;
 use super::api::Api;
@@ -9,9 +9,9 @@ use quorate_planner::dead::Policy;
 const FIRST_MS: (u64, u64) = (15_000, 25_000);
 const PAUSE_MS: (u64, u64) = (500, 30_000);
 const LASTS_MS: (u64, u64) = (1_000, 60_000);
-/// In a calm schedule: longer than a pod may be away.
+/// The fault of a calm schedule lasts longer than a pod may be down.
 const LOST_MS: u64 = 60_000;
-/// Agents that have lost the coordinator dial it again within ten seconds, those of the last release within half a minute.
+/// Agents redial the coordinator within 10 s, and those of the previous release within 30 s.
 const DIALS_MS: u64 = 30_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub struct Faults {
     policy: Policy,
     left: u64,
     next: u64,
-    /// The machine that was lost while all else was well, and when.
+    /// The lost machine of a calm schedule, and when it was lost.
     lost: Option<(String, u64)>,
 }
 
@@ -47,7 +47,7 @@ impl Faults {
 
     fn kinds(&self, run: &Run) -> &'static [Fault] {
         match self.policy {
-            // It is for machines that are without power when nobody can see them.
+            // This policy assumes that an unreachable machine has no power.
             Policy::Taint => &[Fault::PowerCut],
             Policy::Off | Policy::Fence | Policy::Purge if run.calm => {
                 &[Fault::PowerCut, Fault::CutFromAll]
@@ -63,8 +63,8 @@ impl Faults {
         }
     }
 
-    /// The next fault, if its time has come: more often than not it strikes the pod's own node.
-    pub fn strike(
+    /// Injects the next fault if it is due. Most faults hit the pod's node.
+    pub fn inject(
         &mut self,
         run: &mut Run,
         machines: &mut [Machine],
@@ -88,7 +88,7 @@ impl Faults {
         let dials = ends + run.random.between(0, DIALS_MS);
         let machine = &mut machines[at];
         let seconds = (ends - run.now) / 1_000;
-        run.say(&format!("FAULT {fault:?} {} {seconds} s", machine.name));
+        run.trace(&format!("FAULT {fault:?} {} {seconds} s", machine.name));
         if run.calm && self.policy != Policy::Off {
             self.lost = Some((machine.name.clone(), run.now));
         }
@@ -114,9 +114,9 @@ impl Faults {
         lost.map(|(name, since)| (name.as_str(), now - since))
     }
 
-    /// For how long nothing has been broken, once nothing will be any more.
+    /// The time since the last fault ended, or `None` while more may come.
     pub fn over_for_ms(&self, now: u64, machines: &[Machine]) -> Option<u64> {
-        let whole = machines.iter().map(Machine::whole_from).max();
+        let whole = machines.iter().map(Machine::faults_end).max();
         now.checked_sub(whole.filter(|_| self.left == 0)?)
     }
 }

@@ -1,25 +1,25 @@
-//! A machine: its agent, which decides as the real one does whether pods may run, and a model of its kubelet.
+//! A machine: its agent, which makes the real fencing decisions, and a model of its kubelet.
 
 use super::api::Api;
-use super::{BEGINS_MS, CONTROL_PLANES, Run};
-use crate::simulation::wish::name_of;
+use super::{CONTROL_PLANES, Run, START_MS};
+use crate::simulation::goals::name_of;
 use quorate_agent::isolation::decide::{self, Act, Known, Pods};
 
-/// Two seconds of those that a node has are for clocks that go differently and for its other work (`STOPPED_AHEAD_MS` in the planner's
-/// `dead.rs`). One is for the clocks: this many millionths, in 18 s, fast here and slow there.
+/// A node has two seconds for clock drift and for its other work (`STOPPED_AHEAD_MS` in the planner). One is for the drift: this many
+/// millionths over 18 s, with one clock fast and the other slow.
 const DRIFT: u64 = 27_000;
-/// The other one: between two looks of an agent.
-const LOOKS_MS: (u64, u64) = (500, 1_000);
-/// The rest of them: until all containers are killed.
+/// The other second is the interval between two checks of an agent.
+const CHECK_INTERVAL_MS: (u64, u64) = (500, 1_000);
+/// The rest of the node's time is for killing all containers.
 const STOPS_MS: (u64, u64) = (100, 4_000);
-/// A pod that is deleted by force while its kubelet lives ends in its own time.
+/// A force-deleted pod takes this long to terminate if its kubelet runs.
 const ENDS_MS: (u64, u64) = (1_000, 10_000);
 const KUBELET_STARTS_MS: u64 = 2_000;
 const POD_STARTS_MS: u64 = 1_000;
 const RENEWS_MS: u64 = 10_000;
-const FOR_EVER: u64 = u64::MAX;
+const NEVER: u64 = u64::MAX;
 
-/// Counts since its machine's boot, a little faster or slower than time goes.
+/// Counts from the machine's boot, slightly faster or slower than true time.
 pub struct Clock {
     boot: u64,
     millionths: u64,
@@ -50,18 +50,18 @@ pub struct Machine {
     pub at: usize,
     fence_ms: Option<u64>,
     clock: Clock,
-    /// From when on it has power, and reaches whom.
+    /// The times from which it has power, reaches the coordinator, and reaches the other machines.
     power_from: u64,
     coordinator_from: u64,
     machines_from: u64,
 
-    // ---- what its agent knows
+    // What its agent knows
     coordinator_ms: Option<u64>,
     api_ms: Option<u64>,
     pods: Pods,
-    looks: u64,
+    next_check: u64,
 
-    /// From when on its kubelet runs; none while it is stopped.
+    /// The time from which the kubelet runs, or `None` while it is stopped.
     kubelet_from: Option<u64>,
     renews: u64,
     runs: Option<Running>,
@@ -80,8 +80,8 @@ impl Machine {
             coordinator_ms: None,
             api_ms: None,
             pods: Pods::MayRun,
-            looks: 0,
-            kubelet_from: Some(BEGINS_MS),
+            next_check: 0,
+            kubelet_from: Some(START_MS),
             renews: run.later((0, RENEWS_MS)),
             runs: None,
         }
@@ -99,8 +99,7 @@ impl Machine {
         now >= self.power_from.max(self.machines_from)
     }
 
-    /// When nothing is broken here any more.
-    pub fn whole_from(&self) -> u64 {
+    pub fn faults_end(&self) -> u64 {
         let lines = self.coordinator_from.max(self.machines_from);
         lines.max(self.power_from)
     }
@@ -113,7 +112,7 @@ impl Machine {
         self.pods == Pods::MayRun
     }
 
-    // ---- what the environment does
+    // Faults
 
     pub fn cut_from_coordinator(&mut self, until: u64) {
         self.coordinator_from = self.coordinator_from.max(until);
@@ -123,13 +122,13 @@ impl Machine {
         self.machines_from = self.machines_from.max(until);
     }
 
-    /// It boots when the power is back. On a worker that has to stop its pods the kubelet waits for a word of the agent then.
+    /// The machine boots when the power is back. On a worker that fences itself, the kubelet then waits for the agent to start it.
     pub fn cut_power(&mut self, until: u64) {
         let boot = self.power_from.max(until);
         self.power_from = boot;
         self.clock.boot = boot;
         (self.coordinator_ms, self.api_ms) = (None, None);
-        (self.runs, self.kubelet_from, self.looks) = (None, None, boot);
+        (self.runs, self.kubelet_from, self.next_check) = (None, None, boot);
         self.pods = match self.fence_ms.is_some() && !self.is_member() {
             true => Pods::Stopped,
             false => Pods::MayRun,
@@ -139,9 +138,9 @@ impl Machine {
         }
     }
 
-    // ---- what it does itself
+    // The machine's own behavior
 
-    /// `api`: if it is reached from here. Returns whether the coordinator hears of this machine.
+    /// `api` is `None` if it is unreachable. Returns whether the coordinator hears from this machine.
     pub fn step(&mut self, run: &mut Run, mut api: Option<&mut Api>) -> bool {
         if self.runs.as_ref().is_some_and(|it| run.now >= it.until) {
             self.runs = None;
@@ -149,14 +148,14 @@ impl Machine {
         if run.now < self.power_from {
             return false;
         }
-        let looks = run.now >= self.looks;
-        let heard = looks && self.reaches_coordinator(run.now);
+        let is_due = run.now >= self.next_check;
+        let heard = is_due && self.reaches_coordinator(run.now);
         if heard {
             self.coordinator_ms = Some(self.clock.ms(run.now));
         }
-        if looks {
-            self.looks = run.later(LOOKS_MS);
-            self.look(run, api.as_deref_mut());
+        if is_due {
+            self.next_check = run.later(CHECK_INTERVAL_MS);
+            self.check(run, api.as_deref_mut());
         }
         if let Some(api) = api {
             self.sync(run, api);
@@ -164,8 +163,8 @@ impl Machine {
         heard
     }
 
-    /// What the agent does about its pods.
-    fn look(&mut self, run: &mut Run, api: Option<&mut Api>) {
+    /// The agent decides whether pods may run.
+    fn check(&mut self, run: &mut Run, api: Option<&mut Api>) {
         let known = Known {
             now_ms: self.clock.ms(run.now),
             fence_ms: self.fence_ms,
@@ -179,24 +178,24 @@ impl Machine {
             Act::Nothing => {}
             Act::AskApi => self.renew(run.now, api),
             Act::Start => {
-                run.say(&format!("{} starts its kubelet", self.name));
+                run.trace(&format!("{} starts its kubelet", self.name));
                 self.pods = Pods::MayRun;
                 self.start_kubelet(run.now);
             }
             Act::Stop => {
-                run.say(&format!("{} stops its pods", self.name));
+                run.trace(&format!("{} stops its pods", self.name));
                 (self.pods, self.kubelet_from) = (Pods::Stopped, None);
                 let stopped = run.later(STOPS_MS);
                 if let Some(running) = &mut self.runs {
                     running.until = running.until.min(stopped);
-                    // It looks at nothing else meanwhile.
-                    self.looks = self.looks.max(running.until);
+                    // The agent makes no other check meanwhile.
+                    self.next_check = self.next_check.max(running.until);
                 }
             }
         }
     }
 
-    /// While pods run, for a kubelet that is well only.
+    /// Renews the Lease. While pods run, the agent does so only for a healthy kubelet.
     fn renew(&mut self, now: u64, api: Option<&mut Api>) {
         let well = self.kubelet_from.is_some_and(|from| now >= from);
         if let Some(api) = api
@@ -212,7 +211,7 @@ impl Machine {
         (self.kubelet_from, self.renews) = (Some(from), from);
     }
 
-    /// What the kubelet does once it reaches the API. It admits no pod on a node that is out of service.
+    /// What the kubelet does when it reaches the API. It admits no pod on a node that is out of service.
     fn sync(&mut self, run: &mut Run, api: &mut Api) {
         let Some(from) = self.kubelet_from.filter(|from| run.now >= *from) else {
             return;
@@ -227,16 +226,16 @@ impl Machine {
         match &mut self.runs {
             Some(running) => {
                 let stays = ours && !tainted && running.uid == pod.uid;
-                if !stays && running.until == FOR_EVER {
+                if !stays && running.until == NEVER {
                     running.until = run.later(ENDS_MS);
                 }
             }
             None if ours && tainted => pod.replace(run.now),
             None if ours && run.now >= from.max(pod.since) + POD_STARTS_MS => {
-                run.say(&format!("{} runs pod {}", self.name, pod.uid));
+                run.trace(&format!("{} runs pod {}", self.name, pod.uid));
                 self.runs = Some(Running {
                     uid: pod.uid,
-                    until: FOR_EVER,
+                    until: NEVER,
                 });
             }
             None => {}

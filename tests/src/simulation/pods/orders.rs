@@ -1,19 +1,18 @@
-//! Orders to declare a node out of service and to take that back, as control planes carry them out: a model of the agent's
-//! `out_of_service.rs`, one call to the API after the other.
+//! The orders that taint a node as out of service and untaint it. This models the agent's implementation, one API call at a time.
 
 use super::Run;
 use super::api::Api;
 use quorate_planner::step::StepKind;
 
-/// Some calls take long, which the API may well do when machines are lost.
+/// Some calls are slow, as they can be when machines are lost.
 const CALL_MS: (u64, u64) = (0, 300);
 const SLOW_CALL_MS: (u64, u64) = (2_000, 10_000);
 
-/// What is done next.
+/// The next API call.
 enum Stage {
     Untaint,
     Taint,
-    LookAgain,
+    Recheck,
     /// Deletes this pod, if one was found.
     Free(Option<u64>),
 }
@@ -28,14 +27,14 @@ pub struct Order {
     pub kind: StepKind,
     pub on: usize,
     pub subject: usize,
-    /// As of which the decision was made.
+    /// The Lease's renewal time when the decision was made.
     lease_us: i64,
     stage: Stage,
     next: u64,
 }
 
 impl Order {
-    /// There are two kinds of them.
+    /// `kind` is either a taint or an untaint.
     pub fn new(kind: StepKind, on: usize, subject: usize, lease_us: i64, run: &mut Run) -> Self {
         let taints = kind == StepKind::TaintNode;
         Order {
@@ -48,7 +47,7 @@ impl Order {
         }
     }
 
-    /// `api`: if it can be reached from where this runs.
+    /// `api` is `None` if the node that runs the order cannot reach it.
     pub fn step(&mut self, run: &mut Run, api: Option<&mut Api>) -> State {
         if run.now < self.next {
             return State::Underway;
@@ -63,18 +62,18 @@ impl Order {
                 node.tainted = false;
                 return State::Done;
             }
-            Stage::Taint | Stage::LookAgain if lives => return State::Failed,
+            Stage::Taint | Stage::Recheck if lives => return State::Failed,
             Stage::Taint if !node.tainted => {
                 node.tainted = true;
-                Stage::LookAgain
+                Stage::Recheck
             }
-            Stage::Taint | Stage::LookAgain => {
+            Stage::Taint | Stage::Recheck => {
                 let there = api.pod.node == Some(self.subject);
                 Stage::Free(there.then_some(api.pod.uid))
             }
             Stage::Free(uid) => {
                 if uid == Some(api.pod.uid) {
-                    run.say(&format!("pod {} is deleted", api.pod.uid));
+                    run.trace(&format!("pod {} is deleted", api.pod.uid));
                     api.pod.replace(run.now);
                 }
                 return State::Done;

@@ -1,8 +1,9 @@
-//! The network between agents and coordinators: sessions over a line that delays, is cut, breaks, and delivers what was under way
-//! late or twice. In one session messages keep their order; across sessions they do not.
+//! The network between agents and coordinators. A link delays messages, duplicates them, is cut or is reset. Messages keep their order
+//! within a session, but not across sessions.
 
 use super::checks::Membership;
-use super::world::World;
+use super::host::node_id;
+use super::state::World;
 use quorate::engine::agents::{AgentEvent, AgentState, Agents};
 use quorate::sessions::Share;
 use quorate_proto::limits::HEARTBEAT_SECONDS;
@@ -15,19 +16,19 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Messages that wait for one agent: as in the coordinator's sessions.
+/// The number of messages that may wait for one agent, as in the real coordinator.
 const OUTBOX: usize = 64;
-/// Both sides notice a line that is cut: HTTP/2 keep-alive, interval plus timeout.
+/// Both sides notice a cut link after HTTP/2's keep-alive interval plus its timeout.
 pub const CUT_NOTICED_MS: u64 = 30_000;
-const LOOK_MS: u64 = 200;
+const POLL_MS: u64 = 200;
 
-/// On its way, and when it arrives.
-pub struct Under<T>(pub Instant, pub T);
+/// A message and its time of arrival.
+pub struct InFlight<T>(pub Instant, pub T);
 
-pub type ToAgent = mpsc::Sender<Under<CoordinatorMessage>>;
-pub type FromAgent = mpsc::UnboundedReceiver<Under<Theirs>>;
+pub type ToAgent = mpsc::Sender<InFlight<CoordinatorMessage>>;
+pub type FromAgent = mpsc::UnboundedReceiver<InFlight<Theirs>>;
 
-/// The coordinator's side of all sessions. Lost with its process.
+/// The coordinator's side of all sessions. It is lost with the process.
 #[derive(Default)]
 pub struct Sessions {
     next: u64,
@@ -50,7 +51,7 @@ impl Sessions {
         self.events = None;
     }
 
-    /// The connection is reset, for both sides at once.
+    /// Resets the connection for both sides at once.
     pub fn reset(&mut self, name: &str) {
         if let Some(view) = self.views.get_mut(name) {
             view.line = None;
@@ -59,27 +60,25 @@ impl Sessions {
 }
 
 impl World {
-    /// Whether there is a way from this machine to the coordinator at that place.
+    /// Whether this machine can connect to the coordinator at that site.
     pub fn reaches(&self, name: &str, at: usize) -> bool {
         let state = self.lock();
         let free = state
-            .machines
+            .model
+            .nodes
             .get(name)
-            .is_some_and(|it| it.alive && it.cut_since[at].is_none() && !it.shut_out(at));
-        self.seats[at].is_up() && free
+            .is_some_and(|it| it.alive && it.cut_since[at].is_none() && !it.is_revoked(at));
+        self.sites[at].is_up() && free
     }
 
-    /// A line that is cut holds messages back, until it is noticed. False: it is given up.
+    /// Holds a message back while the link is cut. Returns false if the cut is noticed and the session ends.
     pub async fn passes(&self, name: &str, at: usize) -> bool {
         loop {
-            let cut = {
-                let state = self.lock();
-                state.machines.get(name).and_then(|it| it.cut_since[at])
-            };
+            let cut = self.with_machine(name, |it| it.cut_since[at]).flatten();
             match cut {
                 None => return true,
                 Some(since) if self.now_ms() - since > CUT_NOTICED_MS => return false,
-                Some(_) => tokio::time::sleep(Duration::from_millis(LOOK_MS)).await,
+                Some(_) => tokio::time::sleep(Duration::from_millis(POLL_MS)).await,
             }
         }
     }
@@ -90,10 +89,9 @@ impl World {
         Duration::from_millis(state.random.between(0, if slow { 300 } else { 5 }))
     }
 
-    /// The coordinator greets an agent: its side of the session begins, and an older one ends. One that hears of a newer coordinator
-    /// steps back instead.
+    /// Opens the coordinator's side of a session, which ends an older one. A coordinator that learns of a newer epoch steps down instead.
     pub async fn open(&self, name: &str, at: usize, hello: &Hello) -> Option<(u64, Reader)> {
-        let (now, epoch) = (self.now_ms(), self.seats[at].epoch());
+        let (now, epoch) = (self.now_ms(), self.sites[at].epoch());
         if hello.highest_epoch > epoch {
             self.supersede(at, hello.highest_epoch);
             return None;
@@ -101,7 +99,7 @@ impl World {
         let (line, reader) = mpsc::channel(OUTBOX);
         let welcome = Ours::Welcome(Welcome {
             epoch,
-            // The real one is a signature, looked at by other coordinators only.
+            // The real proof is a signature, which only other coordinators verify.
             epoch_proof: epoch.to_be_bytes().to_vec(),
             unix_ms: i64::try_from(now).unwrap_or_default(),
             takes_same_certificates: false,
@@ -111,9 +109,9 @@ impl World {
         let welcome = CoordinatorMessage {
             message: Some(welcome),
         };
-        let _ = line.try_send(Under(Instant::now() + self.latency(), welcome));
+        let _ = line.try_send(InFlight(Instant::now() + self.latency(), welcome));
         let runs = &hello.running_orders;
-        self.say(&format!("{name} connects to {epoch:x}: runs {runs:?}"));
+        self.trace(&format!("{name} connects to {epoch:x}: runs {runs:?}"));
         let (number, events) = {
             let mut state = self.lock();
             let sessions = &mut state.sessions[at];
@@ -135,14 +133,14 @@ impl World {
         Some((number, reader))
     }
 
-    /// Takes what an agent says, until nothing more can come.
+    /// Receives an agent's messages until the session ends.
     pub async fn listen(
         self: Arc<Self>,
         name: String,
         (at, number): (usize, u64),
         mut from: FromAgent,
     ) {
-        while let Some(Under(arrival, message)) = from.recv().await {
+        while let Some(InFlight(arrival, message)) = from.recv().await {
             tokio::time::sleep_until(arrival).await;
             if !self.passes(&name, at).await {
                 break;
@@ -151,7 +149,7 @@ impl World {
                 return;
             }
         }
-        // A host that died says nothing: it is missed after a while.
+        // A dead host closes no connection, so the coordinator notices only after a while.
         if self.is_silent(&name, at) {
             self.sleep(10_000, CUT_NOTICED_MS).await;
         }
@@ -172,14 +170,14 @@ impl World {
         }
     }
 
-    /// No end of its session comes over the line.
+    /// Whether the end of the session cannot reach the coordinator.
     fn is_silent(&self, name: &str, at: usize) -> bool {
         let state = self.lock();
-        let machine = state.machines.get(name);
+        let machine = state.model.nodes.get(name);
         machine.is_none_or(|it| !it.alive || it.cut_since[at].is_some())
     }
 
-    /// False: there is no coordinator any more.
+    /// Returns false if the coordinator has died.
     async fn receive(&self, name: &str, (at, number): (usize, u64), message: Theirs) -> bool {
         let now = self.now_ms();
         let Some(events) = self.lock().sessions[at].events.clone() else {
@@ -207,7 +205,7 @@ impl World {
                 if let Some(result) = &done.result {
                     self.lock().checks.result(result);
                     let (id, status) = (&result.id, result.status);
-                    self.say(&format!("{name} result {id} status {status}"));
+                    self.trace(&format!("{name} result {id} status {status}"));
                 }
                 for _ in 0..times {
                     let done =
@@ -230,11 +228,8 @@ impl World {
     }
 
     fn twice(&self, kind: &'static str, name: &str) -> u32 {
-        let twice = {
-            let mut state = self.lock();
-            let rate = state.twice_per_mille;
-            !state.faults_over && state.random.chance(rate)
-        };
+        let rate = self.lock().duplicates_per_mille;
+        let twice = self.lock().fault_occurs(rate);
         if twice {
             self.fault(kind, name);
         }
@@ -242,17 +237,17 @@ impl World {
     }
 }
 
-pub type Reader = mpsc::Receiver<Under<CoordinatorMessage>>;
+pub type Reader = mpsc::Receiver<InFlight<CoordinatorMessage>>;
 
-/// The agents, as the coordinator at this place has them.
-pub struct Lines {
+/// The agents as the coordinator at one site sees them.
+pub struct Network {
     world: Arc<World>,
     at: usize,
 }
 
-impl Lines {
+impl Network {
     pub fn new(world: &Arc<World>, at: usize) -> Self {
-        Lines {
+        Network {
             world: Arc::clone(world),
             at,
         }
@@ -260,19 +255,19 @@ impl Lines {
 }
 
 #[tonic::async_trait]
-impl Agents for Lines {
+impl Agents for Network {
     fn all(&self) -> Vec<AgentState> {
-        let names: Vec<String> = self.world.lock().machines.keys().cloned().collect();
+        let names: Vec<String> = self.world.names();
         names.iter().filter_map(|name| self.get(name)).collect()
     }
 
     fn get(&self, name: &str) -> Option<AgentState> {
         let state = self.world.lock();
-        let machine = state.machines.get(name);
-        let machine = machine.filter(|it| !it.shut_out(self.at))?;
+        let machine = state.model.nodes.get(name);
+        let machine = machine.filter(|it| !it.is_revoked(self.at))?;
         let sessions = &state.sessions[self.at];
         let known = AgentState {
-            node_id: machine.node_id(),
+            node_id: node_id(machine),
             name: name.to_owned(),
             protocol: quorate_proto::limits::PROTOCOL,
             ..AgentState::default()
@@ -299,7 +294,7 @@ impl Agents for Lines {
         match (&order, &message.message) {
             (Some(order), _) => world.check_order(name, self.at, order),
             (None, Some(Ours::Acknowledge(done))) => {
-                world.lock().checks.ended(self.at, &done.id);
+                world.lock().checks.result_stored(self.at, &done.id);
             }
             (None, _) => {}
         }
@@ -314,55 +309,53 @@ impl Agents for Lines {
             let view = sessions.views.get_mut(name).ok_or_else(away)?;
             view.last_arrival = view.last_arrival.max(Instant::now() + latency);
             let line = view.line.as_ref().ok_or_else(away)?;
-            line.try_send(Under(view.last_arrival, message.clone()))
+            line.try_send(InFlight(view.last_arrival, message.clone()))
                 .map_err(|_| away())?;
         }
         Ok(())
     }
 
-    async fn revoke(&self, _who: &str, name: &str, node_id: &str) -> Result<(), Problem> {
+    async fn revoke(&self, _who: &str, name: &str, id: &str) -> Result<(), Problem> {
         {
             let mut state = self.world.lock();
-            let Some(machine) = state.machines.get_mut(name) else {
+            let Some(machine) = state.model.nodes.get_mut(name) else {
                 return Ok(());
             };
-            if machine.node_id() != node_id || machine.shut_out(self.at) {
+            if node_id(machine) != id || machine.is_revoked(self.at) {
                 return Ok(());
             }
             machine.revoked[self.at] = Some(machine.disk);
             state.sessions[self.at].reset(name);
         }
-        self.world.say(&format!("{node_id} is revoked"));
+        self.world.trace(&format!("{id} is revoked"));
         Ok(())
     }
 }
 
 impl World {
-    /// What leaves the coordinator, seen from outside of it.
+    /// Traces and checks an order that leaves the coordinator.
     fn check_order(&self, name: &str, at: usize, order: &Order) {
-        self.refresh();
+        self.settle();
         let now = self.now_ms();
-        let on_record = self.seats[at].disk.keys("order");
+        let on_record = self.sites[at].disk.keys("order");
         let kind = order.action.as_ref().map_or("nothing", |it| it.kind());
         let (id, epoch) = (&order.id, order.epoch);
-        self.say(&format!("order {id} {kind} to {name}, epoch {epoch:x}"));
+        self.trace(&format!("order {id} {kind} to {name}, epoch {epoch:x}"));
         let mut state = self.lock();
-        let voters = state.voters(now);
-        let members = state.clusters.first().map(|it| it.members.as_slice());
-        let learners = members
-            .unwrap_or_default()
-            .iter()
-            .filter(|it| it.learner && !state.strays.contains(&it.id))
+        let voters = state.voters();
+        let learners = state
+            .own_members()
+            .filter(|it| it.learner)
             .map(|it| it.peer_url.clone())
             .collect();
         let shown = format!("{order:?}");
         let truth = Membership {
             voters: &voters,
             learners,
-            stale: *self.in_charge.borrow() != Some(at),
+            stale: *self.active.borrow() != Some(at),
             now_ms: now,
         };
-        state.checks.public("an order", shown.as_bytes());
+        state.checks.no_secret_in("an order", shown.as_bytes());
         state.checks.sent(order, at, &truth, &on_record);
     }
 }

@@ -1,4 +1,4 @@
-//! Calls that have the coordinator do something, beside those that only look.
+//! Calls that make the coordinator act or query its agents.
 
 use super::Operator;
 use anyhow::{Context, Result, ensure};
@@ -17,11 +17,11 @@ impl Operator {
         Ok(self.0.clone().status(request).await?.into_inner())
     }
 
-    /// Of all clusters, page by page as the command line asks for it.
+    /// Reads the status of all clusters page by page, as the CLI does.
     pub async fn statuses(&self) -> Result<Vec<ClusterStatus>> {
         let mut clusters = Vec::new();
         let mut request = StatusRequest {
-            page_size: u32::MAX, // as much as there is at a time
+            page_size: u32::MAX, // the largest page
             ..StatusRequest::default()
         };
         loop {
@@ -55,7 +55,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Of a user of the cluster: one order to one of its members, in the audit trail before it is sent.
+    /// Signs a user certificate. That is one order to a control plane, which is written to the audit trail before it is sent.
     pub async fn sign(&self, cluster: &str, key: &KeyRequest) -> Result<()> {
         let request = SignUserRequest {
             cluster: cluster.to_owned(),
@@ -73,7 +73,7 @@ impl Operator {
         ended.with_context(|| format!("it takes longer than {} s", within.as_secs()))?
     }
 
-    /// Shows the plan and has it carried out, as the command line does. Returns the operation, and when it was asked for.
+    /// Plans and applies the file, as the CLI does. Returns the operation's ID and the time of the request.
     pub async fn begin(&self, file: &str) -> Result<(String, Instant)> {
         let plan = PlanRequest {
             file: file.to_owned(),

@@ -1,4 +1,4 @@
-//! What the agent of a control plane reports of the others.
+//! What the agent of a control plane reports about the other nodes.
 
 use super::api::Api;
 use super::machine::Machine;
@@ -6,8 +6,8 @@ use quorate_proto::v1::*;
 
 const ETCD_CLUSTER: u64 = 7;
 
-/// `api`: if it is reached from there. `suspects`: whom the coordinator has asked to look at.
-pub fn report(
+/// `api` is `None` if it is unreachable. `suspects` are the nodes that the coordinator has asked about.
+pub fn of(
     at: usize,
     now: u64,
     machines: &[Machine],

@@ -1,0 +1,320 @@
+//! The atomic changes that orders consist of, and the preconditions that they check.
+
+use crate::kubernetes::{Api, Component, StaticPod, cluster_names, host_port};
+use crate::node::{EtcdConfig, Start};
+use crate::{Execution, Model, Node, Randomness};
+use quorate_proto::v1::*;
+
+/// The content of every key and token, so that a test can search for leaks.
+pub const JOIN_SECRET: &str = "s3cr3t-join-material";
+/// The address of the `kubernetes` Service, which agents never drop from a certificate.
+const SERVICE_ADDRESS: &str = "10.96.0.1";
+
+#[derive(Clone, Copy, Debug)]
+pub enum Effect<'a> {
+    /// Sets a completion marker.
+    Mark(fn(&mut Marks) -> &mut String, &'a str),
+    ClearMarkers,
+    /// Records that the node belongs to the order's cluster, unless it belongs to another one.
+    Claim,
+    RequireClaim,
+
+    CreateCa,
+    RequireCa,
+    ExportMaterial(&'a ExportJoinMaterial),
+    RequireMaterial,
+    IssueCertificates,
+    RenewCertificates,
+    DeleteCertificates,
+    SetServingNames(&'a SetServingNames),
+    SignClient,
+    Probe(&'a ProbeEndpoint),
+
+    /// Writes etcd's configuration and starts it.
+    ConfigureEtcd(Start, &'a [MemberAddress]),
+    EnableEtcd,
+    StopEtcd,
+    DisableEtcd,
+    RequireQuorumOfOthers,
+    TransferLeadership,
+    RequireData,
+    DeleteData,
+    SaveSnapshot(&'a str),
+    RestoreSnapshot(&'a str),
+    BeginRecovery(&'a RecoverMember),
+    EndRecovery,
+
+    ConfigureBalancer(&'a ConfigureLoadBalancer),
+    RunBalancer(bool),
+    RemoveBalancer,
+    RunPart(DrillPart, bool),
+    /// Removes etcd's service, the kubelet and the static pods.
+    RemoveServices,
+
+    /// Writes the kubeconfigs and the kubelet's configuration, and starts it.
+    StartKubelet,
+    RunKubelet(bool),
+    SetNodeEndpoint(&'a SetNodeEndpoint),
+    WriteManifests(&'a [StaticPod]),
+    MoveManifestsAside(&'a [StaticPod]),
+    RestoreManifests(&'a [StaticPod]),
+
+    RequireApi,
+    CreateObjects,
+    /// Uploads the configuration on the bootstrap node only.
+    UploadInitialConfig,
+    UploadConfig,
+    SetClusterEndpoint(&'a SetClusterEndpoint),
+    RestartKubeProxy(&'a RestartKubeProxy),
+    ApproveServing(&'a ApproveServing),
+    RegisterNode,
+    ConfigureNode(&'a ConfigureNode),
+    DeleteNode(&'a DeleteNode),
+    Cordon(&'a str),
+    EvictPods(&'a str),
+    Taint(&'a TaintNode),
+    Untaint(&'a str),
+}
+
+pub(crate) fn require(condition: bool, code: &str, what: &str) -> Result<(), Problem> {
+    (condition.then_some(())).ok_or_else(|| Problem::new(code, what))
+}
+
+impl<X> Model<X> {
+    /// Applies one effect of an order to the node that runs it. A problem ends the order.
+    pub fn apply(
+        &mut self,
+        run: &mut Execution<'_>,
+        effect: Effect<'_>,
+        random: &mut impl Randomness,
+    ) -> Result<(), Problem> {
+        let (name, cluster) = (run.node, &run.cluster);
+        let (now_ms, now_unix) = (self.now_ms, self.now_unix());
+        let node = self.nodes.get_mut(name).ok_or_else(|| run.unknown_node())?;
+        let api = &mut self.kubernetes;
+        let component = |config| Component {
+            version: cluster.version.clone(),
+            config,
+            enabled: true,
+        };
+        let config = || cluster.kubeadm_documents.concat();
+        match effect {
+            Effect::Mark(marker, digest) => digest.clone_into(marker(&mut node.marks)),
+            Effect::ClearMarkers => {
+                let old = std::mem::take(&mut node.marks);
+                node.marks.preflight = old.preflight;
+                node.marks.install = old.install;
+                node.marks.load_balancer = old.load_balancer;
+            }
+            Effect::Claim => {
+                let owner = &mut node.marks.cluster_id;
+                let is_free = owner.is_empty() || *owner == cluster.id;
+                require(is_free, "node-occupied", "the node is in another cluster")?;
+                owner.clone_from(&cluster.id);
+            }
+            Effect::RequireClaim => {
+                let is_ours = node.marks.cluster_id == cluster.id;
+                require(is_ours, "not-prepared", "an earlier step is missing")?;
+            }
+
+            Effect::CreateCa => node.has_ca = true,
+            Effect::RequireCa => require(node.has_ca, "no-authority", "the node has no CA")?,
+            Effect::ExportMaterial(order) => run.exported = Some(join_material(order)),
+            Effect::RequireMaterial => {
+                let is_valid = (run.material.as_ref()).is_some_and(|it| it.token == JOIN_SECRET);
+                require(is_valid, "order-malformed", "the join material is missing")?;
+            }
+            Effect::IssueCertificates => {
+                node.issued_unix = now_unix;
+                node.serving.extend(own_names(node));
+                node.serving.extend(cluster_names(cluster));
+            }
+            Effect::RenewCertificates => node.issued_unix = now_unix,
+            Effect::DeleteCertificates => {
+                node.has_ca = false;
+                node.serving.clear();
+            }
+            Effect::SetServingNames(order) => {
+                let stays = |it: &String| !order.drop.contains(it) || it == SERVICE_ADDRESS;
+                node.serving.retain(stays);
+                node.serving.extend(own_names(node));
+                node.serving.extend(order.names.iter().cloned());
+                node.kubeadm.serial += u64::from(node.kubeadm.kubelet.is_some());
+            }
+            Effect::SignClient => run.result.client_certificate_pem = "simulated".to_owned(),
+            Effect::Probe(order) => run.result.servers_seen = self.probe(order)?,
+
+            Effect::ConfigureEtcd(start, members) => {
+                let config = Some(EtcdConfig {
+                    cluster: cluster.id.clone(),
+                    start,
+                    peer_urls: members.iter().map(|it| it.peer_url.clone()).collect(),
+                });
+                if node.etcd.config != config {
+                    node.etcd.process = None;
+                    node.etcd.config = config;
+                }
+                node.etcd.start(now_ms);
+                self.etcd_nodes.insert(name.to_owned());
+            }
+            Effect::EnableEtcd => node.etcd.enable(now_ms),
+            Effect::StopEtcd => node.etcd.stop(),
+            Effect::DisableEtcd => node.etcd.disabled = true,
+            Effect::RequireQuorumOfOthers => self.require_quorum_of_others(name)?,
+            Effect::TransferLeadership => self.transfer_leadership(name)?,
+            Effect::RequireData => {
+                let has_data = node.etcd.data.is_some();
+                require(has_data, "etcd-data-missing", "the data directory is empty")?;
+            }
+            Effect::DeleteData => node.etcd.data = None,
+            Effect::SaveSnapshot(id) => {
+                let info = SnapshotInfo {
+                    id: id.to_owned(),
+                    taken_unix_ms: i64::try_from(now_ms).unwrap_or(i64::MAX),
+                    ..SnapshotInfo::default()
+                };
+                node.snapshots.push(info.clone());
+                run.result.snapshot = Some(info);
+            }
+            Effect::RestoreSnapshot(id) => {
+                let is_here = node.snapshots.iter().any(|it| it.id == id);
+                require(is_here, "etcd-data-missing", "the snapshot is missing")?;
+                let peer_url = node.peer_url.clone();
+                self.record_recovery(name, id);
+                self.clusters.clear();
+                let data = self.bootstrap(name, peer_url, random);
+                let node = self.nodes.get_mut(name).ok_or_else(|| run.unknown_node())?;
+                node.etcd.data = Some(data);
+            }
+            Effect::BeginRecovery(order) => {
+                node.etcd.recovery.clone_from(&order.recovery);
+                node.etcd.force_new_cluster = order.snapshot.is_empty();
+            }
+            Effect::EndRecovery => node.etcd.force_new_cluster = false,
+
+            Effect::ConfigureBalancer(order) => {
+                node.balancer = Some(balancer(order));
+                node.marks.load_balancer.clone_from(&order.digest);
+            }
+            Effect::RunBalancer(running) => node.run_balancer(running),
+            Effect::RemoveBalancer => {
+                node.balancer = None;
+                node.marks.load_balancer.clear();
+            }
+            Effect::RunPart(part, running) => node.run_part(part, running, now_ms),
+            Effect::RemoveServices => {
+                (node.etcd.process, node.etcd.config) = (None, None);
+                (node.etcd.stopped, node.etcd.disabled) = (false, false);
+                node.kubeadm = Default::default();
+            }
+
+            Effect::StartKubelet => {
+                let config = if node.has_ca {
+                    config()
+                } else {
+                    api.config.clone()
+                };
+                node.kubeadm.kubelet = Some(component(config));
+                node.kubeadm.endpoint = host_port(cluster.endpoint.as_ref());
+            }
+            Effect::RunKubelet(running) => node.kubeadm.run_kubelet(running),
+            Effect::SetNodeEndpoint(it) => node.kubeadm.endpoint = host_port(it.endpoint.as_ref()),
+            Effect::WriteManifests(pods) => {
+                let pods = pods.iter().map(|pod| (*pod, component(config())));
+                node.kubeadm.static_pods.extend(pods);
+            }
+            Effect::MoveManifestsAside(pods) => node.kubeadm.enable(pods, false),
+            Effect::RestoreManifests(pods) => node.kubeadm.enable(pods, true),
+
+            Effect::RequireApi => {
+                let is_ready = self.api_ready(name);
+                require(is_ready, "api-not-ready", "kube-apiserver is not ready")?;
+            }
+            Effect::CreateObjects => *api = Api::new(cluster),
+            Effect::UploadInitialConfig if node.marks.init.is_empty() => {}
+            Effect::UploadInitialConfig | Effect::UploadConfig => api.config = config(),
+            Effect::SetClusterEndpoint(order) => api.set_endpoint(order),
+            Effect::RestartKubeProxy(order) => self.restart_proxies(order),
+            Effect::ApproveServing(order) => {
+                let is_pending = |name: &String| order.nodes.iter().all(|it| it.name != *name);
+                api.objects.serving_requests.retain(is_pending);
+            }
+            Effect::RegisterNode => api.register(node),
+            Effect::ConfigureNode(order) => {
+                let target = order.target.iter();
+                let digests = target.map(|it| (it.name.clone(), order.digest.clone()));
+                node.marks.configured_nodes.extend(digests);
+            }
+            Effect::DeleteNode(order) => {
+                api.delete_node(order)?;
+                node.marks.configured_nodes.remove(&order.name);
+            }
+            Effect::Cordon(target) => api.cordon(target),
+            Effect::EvictPods(target) => api.evict_pods(target)?,
+            Effect::Taint(order) => api.taint(order)?,
+            Effect::Untaint(target) => api.untaint(target),
+        }
+        Ok(())
+    }
+
+    /// Checks that each server presents the reported certificate and that it covers the endpoint. Returns the servers' names.
+    fn probe(&self, order: &ProbeEndpoint) -> Result<Vec<String>, Problem> {
+        let host = order.endpoint.clone().unwrap_or_default().host;
+        let seen = |server: &ServingMember| {
+            let is_proven = self.nodes.get(&server.name).is_some_and(|node| {
+                node.fingerprint() == server.fingerprint
+                    && (order.names_pending || node.serving.contains(&host))
+            });
+            let what = "the server presents another certificate";
+            require(is_proven, "endpoint-unproven", what).map_err(|it| it.at(&server.name))?;
+            Ok(server.name.clone())
+        };
+        order.servers.iter().map(seen).collect()
+    }
+}
+
+impl<X> Node<X> {
+    /// Stops or starts what a drill takes down.
+    pub fn run_part(&mut self, part: DrillPart, running: bool, now_ms: u64) {
+        if matches!(part, DrillPart::Node | DrillPart::LoadBalancer) {
+            self.run_balancer(running);
+        }
+        if matches!(part, DrillPart::Node | DrillPart::ControlPlane) {
+            self.kubeadm.run_kubelet(running);
+            match running {
+                true => self.etcd.start(now_ms),
+                false => self.etcd.stop(),
+            }
+        }
+    }
+}
+
+fn own_names<X>(node: &Node<X>) -> [String; 2] {
+    [node.name.clone(), node.address.clone()]
+}
+
+fn join_material(order: &ExportJoinMaterial) -> JoinMaterial {
+    let key = ("ca.key".to_owned(), JOIN_SECRET.as_bytes().to_vec());
+    JoinMaterial {
+        token: JOIN_SECRET.to_owned(),
+        files: order.member.then_some(key).into_iter().collect(),
+        ca_hashes: vec![format!("sha256:{:064}", 0)],
+    }
+}
+
+fn balancer(order: &ConfigureLoadBalancer) -> LoadBalancerView {
+    let backends = order.frontends.iter().flat_map(|frontend| {
+        frontend.backends.iter().map(|backend| BackendState {
+            frontend: frontend.name.clone(),
+            name: backend.name.clone(),
+            up: true,
+            detail: String::new(),
+        })
+    });
+    LoadBalancerView {
+        running: true,
+        digest: order.digest.clone(),
+        backends: backends.collect(),
+        ..LoadBalancerView::default()
+    }
+}

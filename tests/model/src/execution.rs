@@ -1,0 +1,148 @@
+//! Runs an order on a node, step by step or all at once.
+
+use crate::effects::require;
+use crate::node::{EtcdConfig, Start};
+use crate::processes::Immediate;
+use crate::{Condition, Model, Step, steps};
+use quorate_proto::v1::{ClusterConfig, JoinMaterial, Order, OrderResult, OrderStatus, Problem};
+use std::collections::VecDeque;
+
+/// The agent gives up on a service that has failed to start more often than this.
+const MAX_RESTARTS: u32 = 3;
+
+/// One run of an order. It yields the steps that remain.
+pub struct Execution<'a> {
+    pub(crate) node: &'a str,
+    pub(crate) cluster: ClusterConfig,
+    /// The secret that was delivered with the order.
+    pub(crate) material: Option<JoinMaterial>,
+    /// The secret that is returned with the result.
+    pub(crate) exported: Option<JoinMaterial>,
+    pub result: OrderResult,
+    order: &'a Order,
+    steps: VecDeque<Step<'a>>,
+}
+
+impl<'a> Execution<'a> {
+    pub fn new(node: &'a str, order: &'a Order, material: Option<JoinMaterial>) -> Self {
+        let steps = order.action.as_ref().map(|it| steps::of(order, it));
+        Execution {
+            node,
+            cluster: order.cluster.clone().unwrap_or_default(),
+            material,
+            exported: None,
+            result: OrderResult::default(),
+            order,
+            steps: steps.unwrap_or_default().into(),
+        }
+    }
+
+    /// Takes these steps next if the condition holds.
+    pub fn branch<X>(&mut self, model: &Model<X>, condition: Condition<'_>, steps: Vec<Step<'a>>) {
+        if model.holds(self.node, condition) {
+            let rest = std::mem::replace(&mut self.steps, steps.into());
+            self.steps.extend(rest);
+        }
+    }
+
+    /// Returns the order's result and the secret that goes with it. A status that is already set stays.
+    pub fn finish(mut self, outcome: Result<(), Problem>) -> (OrderResult, Option<JoinMaterial>) {
+        self.result.id.clone_from(&self.order.id);
+        if self.result.status() == OrderStatus::Unspecified {
+            self.result.set_status(match outcome {
+                Ok(()) => OrderStatus::Succeeded,
+                Err(_) => OrderStatus::Failed,
+            });
+        }
+        self.result.problem = outcome.err();
+        (self.result, self.exported)
+    }
+
+    pub(crate) fn unknown_node(&self) -> Problem {
+        Problem::new("not-found-node", "the model has no such node").at(self.node)
+    }
+}
+
+impl<'a> Iterator for Execution<'a> {
+    type Item = Step<'a>;
+
+    fn next(&mut self) -> Option<Step<'a>> {
+        self.steps.pop_front()
+    }
+}
+
+impl<X> Model<X> {
+    /// Runs a whole order in no time. An order that would have to wait fails.
+    pub fn execute(
+        &mut self,
+        name: &str,
+        order: &Order,
+        material: Option<JoinMaterial>,
+    ) -> (OrderResult, Option<JoinMaterial>) {
+        let mut run = Execution::new(name, order, material);
+        let mut outcome = require(order.action.is_some(), "order-malformed", "no action");
+        self.settle_now();
+        while outcome.is_ok()
+            && let Some(step) = run.next()
+        {
+            outcome = self.take(&mut run, step);
+        }
+        self.settle_now();
+        run.finish(outcome)
+    }
+
+    /// Takes one step in no time.
+    pub(crate) fn take<'a>(
+        &mut self,
+        run: &mut Execution<'a>,
+        step: Step<'a>,
+    ) -> Result<(), Problem> {
+        match step {
+            Step::Work(..) | Step::CheckStorage(_) => {}
+            Step::Apply(effect) => self.apply(run, effect, &mut Immediate)?,
+            Step::Settle => self.settle_now(),
+            Step::Await(condition) => {
+                let what = format!("timed out waiting for {condition:?}");
+                require(self.holds(run.node, condition), "order-timeout", &what)?;
+            }
+            Step::If(condition, steps) => run.branch(self, condition, steps),
+            Step::CheckDataDirectory(start) => self.check_data_directory(run, start)?,
+            Step::ChangeMembership(it) => run.result.member_id = self.change(run.node, it)?,
+        }
+        Ok(())
+    }
+
+    fn holds(&self, name: &str, condition: Condition<'_>) -> bool {
+        self.nodes.get(name).is_some_and(|node| match condition {
+            Condition::EtcdRuns(_) => node.etcd.runs(),
+            Condition::EtcdServes => self.read(name).is_ok(),
+            Condition::IsMember(id) => self.process(node).is_some_and(|it| it.member == id),
+            Condition::LacksCa => !node.has_ca,
+            Condition::RecoveryIsNew(id) => node.etcd.recovery != id,
+        })
+    }
+
+    /// Returns whether a [`Step::Await`] is over, or a problem if etcd keeps failing to start.
+    pub fn poll(&self, name: &str, condition: Condition<'_>) -> Result<bool, Problem> {
+        let holds = self.holds(name, condition);
+        let restarts = self.nodes.get(name).map_or(0, |it| it.etcd.restarts);
+        let may_start = holds || restarts <= MAX_RESTARTS;
+        require(may_start, "etcd-does-not-start", "etcd.service has failed").map(|()| holds)
+    }
+
+    /// Keeps the data of this member, discards that of an earlier join of the same cluster, and refuses all other data.
+    fn check_data_directory(&mut self, run: &Execution<'_>, start: Start) -> Result<(), Problem> {
+        let node = self.nodes.get_mut(run.node);
+        let etcd = &mut node.ok_or_else(|| run.unknown_node())?.etcd;
+        let ours = |it: &EtcdConfig| (it.cluster == run.cluster.id).then_some(it.start);
+        match (etcd.config.as_ref().and_then(ours), start) {
+            (owner, _) if etcd.data.is_none() || owner == Some(start) => {}
+            (Some(Start::Join(_)), Start::Join(_)) => etcd.discard_data(),
+            _ => {
+                let what = "the data directory belongs to another member";
+                return Err(Problem::new("etcd-data-in-the-way", what));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,228 @@
+//! Kubernetes as kubeadm sets it up: the kubelet, kubeconfigs and static pods of a node, and the objects in the API.
+
+use crate::{Model, Node};
+use quorate_proto::v1::*;
+use std::collections::BTreeMap;
+
+/// What kubeadm has put on a node.
+#[derive(Default)]
+pub struct Kubeadm {
+    pub kubelet: Option<Component>,
+    pub static_pods: BTreeMap<StaticPod, Component>,
+    /// The `host:port` in the kubeconfigs that follow the cluster's endpoint.
+    pub endpoint: String,
+    /// The `host:port` that kube-proxy read when it started.
+    pub proxy_endpoint: String,
+    /// The API server's certificate gets a new serial number whenever its SANs change.
+    pub(crate) serial: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StaticPod {
+    Etcd,
+    ApiServer,
+    ControllerManager,
+    Scheduler,
+}
+
+/// The kubelet or a static pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Component {
+    /// The Kubernetes version that it was set up for.
+    pub version: String,
+    /// The `kubernetes.config` that it was set up with.
+    pub config: String,
+    /// False if the kubelet is stopped, or if the pod's manifest was moved aside.
+    pub enabled: bool,
+}
+
+impl Kubeadm {
+    pub fn kubelet_runs(&self) -> bool {
+        self.kubelet.as_ref().is_some_and(|it| it.enabled)
+    }
+
+    pub fn runs(&self, pod: StaticPod) -> bool {
+        self.kubelet_runs() && self.static_pods.get(&pod).is_some_and(|it| it.enabled)
+    }
+
+    pub(crate) fn run_kubelet(&mut self, running: bool) {
+        if let Some(kubelet) = &mut self.kubelet {
+            kubelet.enabled = running;
+        }
+    }
+
+    pub(crate) fn enable(&mut self, pods: &[StaticPod], enabled: bool) {
+        let listed = self.static_pods.iter_mut().filter(|it| pods.contains(it.0));
+        listed.for_each(|(_, pod)| pod.enabled = enabled);
+    }
+}
+
+/// The objects in the Kubernetes API.
+#[derive(Default)]
+pub struct Api {
+    pub nodes: BTreeMap<String, NodeObject>,
+    /// The endpoint references in `kubeadm-config`, `cluster-info` and kube-proxy.
+    pub objects: ClusterObjects,
+    /// The `kubernetes.config` in kubeadm's ConfigMaps. Workers join with it.
+    pub config: String,
+    /// The endpoint that kube-proxy's pod template is annotated with. It is empty until the first restart.
+    proxy_template: String,
+}
+
+/// A Node, with its Lease and its pods.
+#[derive(Default)]
+pub struct NodeObject {
+    pub node: KubeNode,
+    pub lease_us: i64,
+    /// The Node has the out-of-service taint.
+    pub tainted: bool,
+    /// The number of pods that a drain evicts.
+    pub pods: u32,
+    /// A PodDisruptionBudget forbids evicting them.
+    pub protected: bool,
+    /// The number of pods that are terminating.
+    pub terminating: u32,
+}
+
+impl Api {
+    /// The objects that `kubeadm init` creates.
+    pub(crate) fn new(cluster: &ClusterConfig) -> Self {
+        let mut api = Api::default();
+        api.set_endpoint(&SetClusterEndpoint {
+            endpoint: cluster.endpoint.clone(),
+            names: cluster_names(cluster).collect(),
+            drop: Vec::new(),
+        });
+        api
+    }
+
+    pub(crate) fn set_endpoint(&mut self, order: &SetClusterEndpoint) {
+        let objects = &mut self.objects;
+        objects.kubeadm_names.retain(|it| !order.drop.contains(it));
+        for name in &order.names {
+            if !objects.kubeadm_names.contains(name) {
+                objects.kubeadm_names.push(name.clone());
+            }
+        }
+        if order.endpoint.is_some() {
+            objects.kubeadm_endpoint = host_port(order.endpoint.as_ref());
+            objects.info_endpoint.clone_from(&objects.kubeadm_endpoint);
+            objects.proxy_endpoint.clone_from(&objects.kubeadm_endpoint);
+            objects.info_signed = true;
+        }
+    }
+
+    /// The kubelet creates its Node, and the DaemonSet starts kube-proxy there.
+    pub(crate) fn register<X>(&mut self, node: &mut Node<X>) {
+        let object = &mut self.nodes.entry(node.name.clone()).or_default().node;
+        object.name.clone_from(&node.name);
+        object.addresses = vec![node.address.clone()];
+        object.ready = true;
+        if let Some(kubelet) = &node.kubeadm.kubelet {
+            object.kubelet_version.clone_from(&kubelet.version);
+        }
+        self.start_proxy(node);
+    }
+
+    fn start_proxy<X>(&mut self, node: &mut Node<X>) {
+        let template = self.proxy_template.clone();
+        self.objects.proxies.insert(node.name.clone(), template);
+        node.kubeadm.proxy_endpoint = self.objects.proxy_endpoint.clone();
+    }
+
+    pub(crate) fn delete_node(&mut self, order: &DeleteNode) -> Result<(), Problem> {
+        let is_written = |it: &NodeObject| !it.node.kubelet_version.is_empty();
+        if order.unwritten_only && self.nodes.get(&order.name).is_some_and(is_written) {
+            let what = "a kubelet has written the Node's status";
+            return Err(Problem::new("node-written", what));
+        }
+        self.nodes.remove(&order.name);
+        self.objects.proxies.remove(&order.name);
+        Ok(())
+    }
+
+    pub(crate) fn cordon(&mut self, name: &str) {
+        if let Some(object) = self.nodes.get_mut(name) {
+            object.node.unschedulable = true;
+        }
+    }
+
+    /// Moves the pods to a schedulable node, if there is one. A drain that a budget blocks uncordons the node and fails.
+    pub(crate) fn evict_pods(&mut self, name: &str) -> Result<(), Problem> {
+        let Some(object) = self.nodes.get_mut(name).filter(|it| it.pods > 0) else {
+            return Ok(());
+        };
+        if object.protected {
+            object.node.unschedulable = false;
+            let what = "a PodDisruptionBudget forbids the eviction";
+            return Err(Problem::new("drain-failed", what).at(name));
+        }
+        let pods = std::mem::take(&mut object.pods);
+        let fits = |it: &&mut NodeObject| it.node.ready && !it.node.unschedulable && !it.tainted;
+        if let Some(target) = self.nodes.values_mut().find(fits) {
+            target.pods += pods;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn taint(&mut self, order: &TaintNode) -> Result<(), Problem> {
+        let Some(object) = self.nodes.get_mut(&order.name) else {
+            return Ok(());
+        };
+        if object.lease_us != order.lease_unix_us {
+            let what = "the kubelet has renewed its Lease since the decision";
+            return Err(Problem::new("node-alive", what).at(&order.name));
+        }
+        object.tainted = true;
+        Ok(())
+    }
+
+    pub(crate) fn untaint(&mut self, name: &str) {
+        if let Some(object) = self.nodes.get_mut(name) {
+            object.tainted = false;
+        }
+    }
+}
+
+impl<X> Model<X> {
+    /// An API server is ready if its pod runs and its local etcd member serves.
+    pub fn api_ready(&self, name: &str) -> bool {
+        let runs = |it: &Node<X>| it.kubeadm.runs(StaticPod::ApiServer);
+        self.nodes.get(name).is_some_and(runs) && self.read(name).is_ok()
+    }
+
+    /// Renews the node's Lease if its kubelet runs, and marks the Node as not ready otherwise.
+    pub fn heartbeat(&mut self, name: &str) {
+        let runs = |it: &Node<X>| it.alive && it.kubeadm.kubelet_runs();
+        if let Some(object) = self.kubernetes.nodes.get_mut(name) {
+            object.node.ready = self.nodes.get(name).is_some_and(runs);
+            if object.node.ready {
+                object.lease_us = i64::try_from(self.now_ms * 1_000).unwrap_or(i64::MAX);
+            }
+        }
+    }
+
+    /// Restarts the pods that are not annotated with the endpoint, and those that the order names as dialing another one.
+    pub(crate) fn restart_proxies(&mut self, order: &RestartKubeProxy) {
+        let api = &mut self.kubernetes;
+        api.proxy_template = host_port(order.endpoint.as_ref());
+        for name in &order.nodes {
+            let is_current = api.objects.proxies.get(name) == Some(&api.proxy_template);
+            if (!is_current || order.strays.contains(name))
+                && let Some(node) = self.nodes.get_mut(name)
+            {
+                api.start_proxy(node);
+            }
+        }
+    }
+}
+
+/// The SANs that all serving certificates of a cluster have.
+pub(crate) fn cluster_names(cluster: &ClusterConfig) -> impl Iterator<Item = String> {
+    let endpoint = cluster.endpoint.iter().map(|it| it.host.clone());
+    endpoint.chain(cluster.extra_names.iter().cloned())
+}
+
+pub(crate) fn host_port(endpoint: Option<&Endpoint>) -> String {
+    endpoint.map_or_else(String::new, |it| format!("{}:{}", it.host, it.port))
+}

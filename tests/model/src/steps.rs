@@ -1,0 +1,208 @@
+//! The steps of each order, in the sequence in which the agent takes them.
+
+use crate::Change;
+use crate::effects::Effect::{self, *};
+use crate::kubernetes::StaticPod::{self, ApiServer, ControllerManager, Etcd, Scheduler};
+use crate::node::Start;
+use Condition::*;
+use Step::*;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{self, Distribution, MemberAddress, Order};
+
+const CONTROL_PLANE: &[StaticPod] = &[ApiServer, ControllerManager, Scheduler];
+const ALL_PODS: &[StaticPod] = &[Etcd, ApiServer, ControllerManager, Scheduler];
+
+pub enum Step<'a> {
+    /// Takes between so many milliseconds. An order can be interrupted only while it works or waits.
+    Work(u64, u64),
+    Apply(Effect<'a>),
+    /// Lets etcd's processes react: see [`crate::Model::settle`].
+    Settle,
+    /// Polls until the condition holds.
+    Await(Condition<'a>),
+    /// Takes these steps if the condition holds: see [`crate::Execution::branch`].
+    If(Condition<'a>, Vec<Step<'a>>),
+    /// Keeps, discards or refuses the data that is in etcd's data directory.
+    CheckDataDirectory(Start),
+    ChangeMembership(Change<'a>),
+    /// Asks the storage system, which is not part of the model.
+    CheckStorage(&'a v1::CheckStorage),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Condition<'a> {
+    EtcdRuns(Start),
+    /// A linearizable read through the node's member succeeds.
+    EtcdServes,
+    IsMember(u64),
+    LacksCa,
+    RecoveryIsNew(&'a str),
+}
+
+/// Concatenates steps, effects and lists of steps.
+macro_rules! steps {
+    ($($part:expr),* $(,)?) => {
+        [$(Vec::<Step>::from($part)),*].into_iter().flatten().collect::<Vec<Step>>()
+    };
+}
+
+impl<'a> From<Step<'a>> for Vec<Step<'a>> {
+    fn from(step: Step<'a>) -> Self {
+        vec![step]
+    }
+}
+
+impl<'a> From<Effect<'a>> for Vec<Step<'a>> {
+    fn from(effect: Effect<'a>) -> Self {
+        vec![Apply(effect)]
+    }
+}
+
+fn when(condition: bool, steps: Vec<Step<'_>>) -> Vec<Step<'_>> {
+    if condition { steps } else { Vec::new() }
+}
+
+#[rustfmt::skip]
+pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
+    let cluster = order.cluster.as_ref();
+    let cluster_id = cluster.map_or("", |it| &it.id);
+    let is_kubeadm = cluster.is_some_and(|it| it.distribution() == Distribution::Kubeadm);
+    let is_member = order.node.as_ref().is_some_and(|it| it.member);
+    let kubeadm = |steps| when(is_kubeadm, steps);
+    let api = |steps: Vec<Step<'a>>| steps![Work(10, 500), RequireApi, steps];
+    match action {
+        // Any node
+        Action::Preflight(it) => steps![Work(100, 800), Mark(|m| &mut m.preflight, &it.digest)],
+        Action::TryPorts(_) | Action::Check(_) => steps![Work(1, 50)],
+        Action::Install(it) => steps![
+            Work(300, 3_000), Mark(|m| &mut m.images, &it.images_digest),
+            when(!it.images_only, steps![Mark(|m| &mut m.install, &it.digest)]),
+        ],
+        Action::ConfigureLoadBalancer(it) => steps![Work(10, 200), ConfigureBalancer(it)],
+        Action::CheckStorage(it) => steps![CheckStorage(it)],
+        Action::Reset(it) => steps![
+            Work(10, 200), RemoveServices, Settle,
+            Work(5, 50), DeleteData,
+            Work(1, 20), DeleteCertificates,
+            when(it.load_balancer, steps![RemoveBalancer]),
+            Work(1, 20), ClearMarkers,
+        ],
+
+        // Bootstrap and join
+        Action::CreateAuthority(it) => steps![
+            Claim, Work(10, 100), CreateCa, IssueCertificates,
+            Work(1, 5), Mark(|m| &mut m.authority, &it.digest),
+        ],
+        Action::Init(it) => steps![
+            RequireClaim,
+            kubeadm(steps![StartKubelet, WriteManifests(ALL_PODS)]),
+            start_etcd(Start::New, &[]), Await(EtcdServes),
+            kubeadm(steps![CreateObjects]),
+            Work(1, 20), Mark(|m| &mut m.init, &it.digest),
+        ],
+        Action::ExportJoinMaterial(it) => steps![RequireCa, Work(1, 30), ExportMaterial(it)],
+        Action::PrepareMember(it) => steps![
+            Claim, Work(50, 400),
+            If(LacksCa, steps![RequireMaterial, CreateCa, Work(1, 20)]),
+            IssueCertificates,
+            kubeadm(steps![StartKubelet]),
+            Work(1, 20), Mark(|m| &mut m.prepared, &it.digest),
+        ],
+        Action::AddMember(it) => steps![ChangeMembership(Change::Add(it))],
+        Action::StartMember(it) => steps![
+            RequireClaim, Mark(|m| &mut m.finished, ""),
+            kubeadm(steps![WriteManifests(&[Etcd])]),
+            start_etcd(Start::Join(it.member_id), &it.initial_cluster),
+        ],
+        Action::PromoteMember(it) => steps![ChangeMembership(Change::Promote(it))],
+        Action::FinishMember(it) => steps![
+            RequireClaim, Await(EtcdServes),
+            kubeadm(steps![StartKubelet, WriteManifests(CONTROL_PLANE), UploadInitialConfig, RegisterNode]),
+            Work(10, 200), Mark(|m| &mut m.finished, &it.digest),
+        ],
+        Action::JoinWorker(it) => steps![
+            Claim, RequireMaterial, Work(500, 4_000), StartKubelet, RegisterNode,
+            Work(1, 20), Mark(|m| &mut m.worker, &it.digest),
+        ],
+
+        // Removal
+        Action::DrainNode(it) => api(steps![Cordon(&it.name), Work(100, 5_000), EvictPods(&it.name)]),
+        Action::HandOver(it) => steps![
+            Work(1, 50), If(IsMember(it.leader), steps![Settle, TransferLeadership]),
+        ],
+        Action::StopServing(it) if it.for_good => steps![
+            RequireClaim, Work(1, 100), MoveManifestsAside(ALL_PODS), StopEtcd, Settle, DisableEtcd,
+        ],
+        Action::StopServing(_) if is_kubeadm => steps![
+            RequireClaim, Work(1, 100), MoveManifestsAside(&[ApiServer]),
+        ],
+        Action::StopServing(_) => steps![
+            RequireClaim, Settle, RequireQuorumOfOthers, Settle, TransferLeadership,
+            Work(1, 50), StopEtcd, Settle,
+        ],
+        Action::RemoveMember(it) => steps![ChangeMembership(Change::Remove(it))],
+        Action::DeleteNode(it) => api(steps![DeleteNode(it)]),
+
+        // Snapshots and recovery
+        Action::TakeSnapshot(it) => steps![Work(50, 2_000), Await(EtcdServes), SaveSnapshot(&it.snapshot)],
+        Action::SendSnapshot(_) => steps![Work(50, 2_000)],
+        Action::RecoverMember(it) => steps![
+            RequireClaim,
+            If(RecoveryIsNew(&it.recovery), steps![
+                MoveManifestsAside(ALL_PODS), StopEtcd, Settle,
+                Work(10, 2_000), if it.snapshot.is_empty() { RequireData } else { RestoreSnapshot(&it.snapshot) },
+                Work(1, 20), BeginRecovery(it),
+                Work(1, 20),
+            ]),
+            EnableEtcd, Settle, Await(EtcdServes), EndRecovery, RestoreManifests(ALL_PODS),
+        ],
+
+        // Shutdown, start and drills
+        Action::StopNode(_) => steps![
+            Work(10, 100), RunBalancer(false), RunKubelet(false),
+            when(is_member, steps![RequireClaim, Work(10, 300), StopEtcd, Settle, Work(1, 50), DisableEtcd]),
+            Work(1, 20), Mark(|m| &mut m.stopped, cluster_id),
+        ],
+        Action::StartNode(_) => steps![
+            when(is_member, steps![RequireClaim, Work(10, 100), EnableEtcd, Settle]),
+            Work(10, 1_000), RunKubelet(true), RunBalancer(true),
+            Work(1, 20), Mark(|m| &mut m.stopped, ""),
+        ],
+        Action::TakeDown(it) => {
+            let ms = u64::from(it.seconds) * 1_000;
+            steps![RunPart(it.part(), false), Settle, Work(ms, ms), RunPart(it.part(), true), Settle]
+        }
+        Action::Measure(_) => steps![Work(1_000, 30_000)],
+        Action::ReplacePod(_) => api(Vec::new()),
+
+        // Certificates and the endpoint
+        Action::SignClient(_) => steps![RequireCa, Work(1, 30), SignClient],
+        Action::RenewCertificates(it) => steps![
+            Work(20, 300), RenewCertificates,
+            when(is_member && !it.without_quorum, steps![Settle, Await(EtcdServes)]),
+        ],
+        Action::ApproveServing(it) => api(steps![ApproveServing(it)]),
+        Action::SetServingNames(it) => steps![Work(20, 300), SetServingNames(it)],
+        Action::ProbeEndpoint(it) => steps![Work(10, 200), Probe(it)],
+        Action::SetClusterEndpoint(it) => api(steps![SetClusterEndpoint(it)]),
+        Action::SetNodeEndpoint(it) => steps![Work(10, 1_500), SetNodeEndpoint(it)],
+        Action::RestartKubeProxy(it) => api(steps![RestartKubeProxy(it)]),
+
+        // Other objects in the Kubernetes API
+        Action::ApplyManifests(it) => api(steps![Mark(|m| &mut m.manifests, &it.digest)]),
+        Action::UploadConfig(_) => api(steps![UploadConfig]),
+        Action::ConfigureNode(it) => api(steps![ConfigureNode(it)]),
+        Action::TaintNode(it) => api(steps![Taint(it)]),
+        Action::UntaintNode(it) => api(steps![Untaint(&it.name)]),
+    }
+}
+
+fn start_etcd(start: Start, initial_cluster: &[MemberAddress]) -> Vec<Step<'_>> {
+    steps![
+        CheckDataDirectory(start),
+        Work(5, 50),
+        ConfigureEtcd(start, initial_cluster),
+        Settle,
+        Await(EtcdRuns(start)),
+    ]
+}

@@ -1,0 +1,249 @@
+//! The state of one schedule: the model of the nodes, the coordinators' sites, the clock and the random number generator.
+//!
+//! It changes in one thread, one event at a time, so that a schedule is determined by its seed.
+
+use super::checks::{Checks, Voter};
+use super::host::{Host, Machine, is_excused};
+use super::network::Sessions;
+use super::random::Random;
+use super::site::{SITES, Site, TRIGGERED_STEP};
+use super::storage::Answer;
+use super::trace::Trace;
+use quorate_agent::paths::Paths;
+use quorate_model::etcd::{Member, Settings};
+use quorate_model::{Event, Model};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+/// The Unix time at which every schedule begins, in 2026.
+const START_MS: u64 = 1_795_000_000_000;
+
+/// Fires at the n-th write or step from now, so that a fault occurs in the middle of a write or between two steps of an order.
+#[derive(Default)]
+pub struct Trigger {
+    count: AtomicU64,
+    at: AtomicU64,
+    pub fired: Notify,
+}
+
+impl Trigger {
+    pub fn arm(&self, after: u64) {
+        let at = self.count.load(Ordering::Relaxed) + after;
+        self.at.store(at, Ordering::Relaxed);
+    }
+
+    /// Counts one occurrence and returns whether the trigger fires.
+    pub fn count(&self) -> bool {
+        let number = self.count.fetch_add(1, Ordering::Relaxed) + 1;
+        let fires = number == self.at.load(Ordering::Relaxed);
+        if fires {
+            self.fired.notify_one();
+        }
+        fires
+    }
+}
+
+pub struct World {
+    state: Mutex<State>,
+    start: Instant,
+    folder: PathBuf,
+    pub sites: [Site; SITES],
+    /// The site of the coordinator that operators call. There is none during a failover.
+    pub active: watch::Sender<Option<usize>>,
+    /// The number of coordinator addresses that agents know.
+    pub addresses: usize,
+    /// Counts the steps of orders on all machines.
+    pub steps: Trigger,
+}
+
+pub struct State {
+    pub model: Model<Host>,
+    pub random: Random,
+    pub trace: Trace,
+    pub checks: Checks,
+    pub sessions: [Sessions; SITES],
+    /// How often each fault was injected.
+    pub faults: BTreeMap<&'static str, u64>,
+    pub faults_over: bool,
+    pub storage: Answer,
+    /// The members that were added by hand and then forgotten.
+    pub orphans: BTreeSet<u64>,
+    /// The machine on which [`World::steps`] fired last.
+    pub triggered_on: String,
+    /// How often an order fails without a reason.
+    pub failures_per_mille: u64,
+    /// How often a message arrives twice.
+    pub duplicates_per_mille: u64,
+}
+
+impl World {
+    pub fn new(seed: u64, folder: PathBuf, keep_trace: bool, addresses: usize) -> Arc<Self> {
+        let mut random = Random::new(seed);
+        let mut model = Model::default();
+        model.settings = Settings {
+            max_learners: Some(*random.pick(&[1, 1, 2])),
+            all_connected: random.chance(500),
+            strict: random.chance(800),
+        };
+        Arc::new(World {
+            state: Mutex::new(State {
+                model,
+                failures_per_mille: *random.pick(&[0, 0, 10, 40]),
+                duplicates_per_mille: *random.pick(&[0, 0, 20, 200]),
+                random,
+                trace: Trace::new(keep_trace),
+                checks: Checks::default(),
+                sessions: Default::default(),
+                faults: BTreeMap::new(),
+                faults_over: false,
+                storage: Answer::default(),
+                orphans: BTreeSet::new(),
+                triggered_on: String::new(),
+            }),
+            start: Instant::now(),
+            folder,
+            sites: [Site::new(seed, 0), Site::new(seed, 1)],
+            active: watch::Sender::new(Some(0)),
+            addresses,
+            steps: Trigger::default(),
+        })
+    }
+
+    /// Locks the state and advances the model's clock.
+    pub fn lock(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.model.now_ms = self.now_ms();
+        state
+    }
+
+    pub fn with_machine<T>(&self, name: &str, with: impl FnOnce(&mut Machine) -> T) -> Option<T> {
+        self.lock().model.nodes.get_mut(name).map(with)
+    }
+
+    pub fn names(&self) -> Vec<String> {
+        self.lock().model.nodes.keys().cloned().collect()
+    }
+
+    pub fn active_site(&self) -> Option<&Site> {
+        let at = *self.active.borrow();
+        self.sites.get(at?)
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        START_MS + self.elapsed_ms()
+    }
+
+    pub fn elapsed_ms(&self) -> u64 {
+        u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    pub fn trace(&self, line: &str) {
+        self.lock().trace.add(self.elapsed_ms(), line);
+    }
+
+    /// Counts and traces an injected fault.
+    pub fn fault(&self, kind: &'static str, detail: &str) {
+        *self.lock().faults.entry(kind).or_default() += 1;
+        self.trace(&format!("FAULT {kind} {detail}"));
+    }
+
+    pub fn paths(&self, name: &str) -> Paths {
+        let disk = self.with_machine(name, |it| it.disk).unwrap_or_default();
+        Paths::under(self.folder.join(format!("{name}-{disk}")))
+    }
+
+    pub async fn sleep(&self, low_ms: u64, high_ms: u64) {
+        let ms = self.lock().random.between(low_ms, high_ms);
+        tokio::time::sleep(Duration::from_millis(ms)).await;
+    }
+
+    /// Counts a step of an order on this machine. If the trigger fires, the fault occurs before the next step begins.
+    pub async fn step(&self, name: &str) {
+        if self.steps.count() {
+            name.clone_into(&mut self.lock().triggered_on);
+            tokio::time::sleep(TRIGGERED_STEP).await;
+        }
+    }
+
+    /// Lets etcd's processes do what is due, and checks the invariants.
+    pub fn settle(&self) {
+        let state = &mut *self.lock();
+        state.model.settle(&mut state.random);
+        state.check_events();
+        state.check_invariants();
+    }
+}
+
+impl State {
+    /// Draws whether a random fault occurs. None does once the faults are over.
+    pub fn fault_occurs(&mut self, per_mille: u64) -> bool {
+        !self.faults_over && self.random.chance(per_mille)
+    }
+
+    /// The true state of the voters.
+    pub fn voters(&self) -> Vec<Voter> {
+        let (model, now) = (&self.model, self.model.now_ms);
+        let Some(cluster) = model.etcd() else {
+            return Vec::new();
+        };
+        let running = model.running(cluster.id);
+        let voter = |member: &Member| {
+            let machine = (model.nodes.values()).find(|it| it.peer_url == member.peer_url);
+            Voter {
+                member: member.id,
+                up: running.get(&member.id) == Some(&0),
+                down_for_ms: now.saturating_sub(member.last_up_ms),
+                excused: machine.is_none_or(|it| is_excused(it, now)),
+            }
+        };
+        cluster.voters().map(voter).collect()
+    }
+
+    /// The members that quorate has added.
+    pub fn own_members(&self) -> impl Iterator<Item = &Member> {
+        (self.model.members().iter()).filter(|it| !self.orphans.contains(&it.id))
+    }
+
+    pub fn check_events(&mut self) {
+        for event in std::mem::take(&mut self.model.events) {
+            match event {
+                Event::SecondCluster => self.checks.violated("a second cluster was formed"),
+                Event::Started { node, cluster } => {
+                    if let Some(machine) = self.model.nodes.get_mut(&node) {
+                        machine.lost_voter = false;
+                    }
+                    if self.model.cluster(cluster).is_none() {
+                        let line = format!("{node} serves a cluster that was replaced");
+                        self.checks.violated(line);
+                    }
+                }
+                Event::Recovered {
+                    node,
+                    snapshot,
+                    mut enabled,
+                    mut ahead,
+                } => {
+                    let exists = |name: &String| !self.model.nodes[name].gone;
+                    enabled.retain(exists);
+                    ahead.retain(exists);
+                    self.checks.recovered(&node, &snapshot, &enabled, &ahead);
+                }
+            }
+        }
+    }
+
+    fn check_invariants(&mut self) {
+        let joining = (self.own_members()).filter(|it| it.learner || it.name.is_empty());
+        let (joining, voters) = (joining.count(), self.voters());
+        self.checks.membership(&voters, joining);
+        let runs = |it: &&Machine| !it.marks.stopped.is_empty() && it.etcd.runs();
+        if let Some(machine) = self.model.nodes.values().find(runs) {
+            self.checks.stopped_member_runs(&machine.name);
+        }
+    }
+}
