@@ -2,7 +2,7 @@
 //! agents, run in one thread and in virtual time. Nodes and etcd are [`quorate_model`]; disks and the network are simulated here.
 //! A seed determines the whole schedule. [`crate::loadgen`] is a different tool: it measures a real coordinator process.
 //!
-//! - Running: [`schedule`] runs one seed and [`command`] many; `trace`, `log` and `random` serve them.
+//! - Running: [`schedule`] runs one seed and [`command`] many; `trace` and `random` serve them.
 //! - Nodes: `state` holds the model, `host` adds power and partitions, `agent` runs the agent, and `orders`, `membership` and
 //!   `storage` run its orders step by step.
 //! - Coordinators: `coordinator` is the process, `site` its disk, `failover` restores a second one, and `network` connects the agents.
@@ -21,7 +21,6 @@ mod faults;
 pub mod goals;
 mod host;
 mod interventions;
-mod log;
 mod membership;
 mod network;
 mod operator;

@@ -265,7 +265,7 @@ impl<X> Model<X> {
                 node.fingerprint() == server.fingerprint
                     && (order.names_pending || node.serving.contains(&host))
             });
-            let what = "the server presents another certificate";
+            let what = "another certificate answers";
             require(is_proven, "endpoint-unproven", what).map_err(|it| it.at(&server.name))?;
             Ok(server.name.clone())
         };

@@ -63,6 +63,7 @@ pub struct Member {
 #[derive(Debug, Default)]
 pub struct Cluster {
     pub id: u64,
+    pub(crate) settings: Settings,
     pub members: Vec<Member>,
     pub removed: BTreeSet<u64>,
     pub index: u64,
@@ -124,15 +125,10 @@ impl Cluster {
         ensure(via.reaches(leader) && has_quorum, Refusal::Timeout)
     }
 
-    pub(crate) fn may_add(
-        &self,
-        peer_url: &str,
-        via: &Connections,
-        settings: Settings,
-    ) -> Result<(), Refusal> {
+    pub(crate) fn may_add(&self, peer_url: &str, via: &Connections) -> Result<(), Refusal> {
         let voters = self.voters().count();
-        if settings.strict && voters > 1 {
-            let needed = match settings.all_connected {
+        if self.settings.strict && voters > 1 {
+            let needed = match self.settings.all_connected {
                 true => voters,
                 false => quorum(voters + 1),
             };
@@ -142,32 +138,22 @@ impl Cluster {
         let is_free = self.members.iter().all(|it| it.peer_url != peer_url);
         ensure(is_free, Refusal::PeerUrlExists)?;
         let learners = self.members.len() - voters;
-        let has_room = settings.max_learners.is_none_or(|max| learners < max);
+        let has_room = self.settings.max_learners.is_none_or(|max| learners < max);
         ensure(has_room, Refusal::TooManyLearners)
     }
 
-    pub(crate) fn may_promote(
-        &self,
-        id: u64,
-        via: &Connections,
-        settings: Settings,
-    ) -> Result<(), Refusal> {
+    pub(crate) fn may_promote(&self, id: u64, via: &Connections) -> Result<(), Refusal> {
         let member = self.member(id).ok_or(Refusal::MemberNotFound)?;
         ensure(member.learner, Refusal::NotALearner)?;
         ensure(via.in_sync.contains(&id), Refusal::LearnerNotReady)?;
         let started = self.voters().filter(|it| !it.name.is_empty()).count() + 1;
         let enough = started >= quorum(self.voters().count() + 1);
-        ensure(enough || !settings.strict, Refusal::NotEnoughStarted)
+        ensure(enough || !self.settings.strict, Refusal::NotEnoughStarted)
     }
 
-    pub(crate) fn may_remove(
-        &self,
-        id: u64,
-        via: &Connections,
-        settings: Settings,
-    ) -> Result<(), Refusal> {
+    pub(crate) fn may_remove(&self, id: u64, via: &Connections) -> Result<(), Refusal> {
         let member = self.member(id).ok_or(Refusal::MemberNotFound)?;
-        if member.learner || !settings.strict {
+        if member.learner || !self.settings.strict {
             return Ok(());
         }
         let rest = self.voters().filter(|it| it.id != id);

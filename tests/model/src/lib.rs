@@ -33,6 +33,7 @@ pub struct Model<X = ()> {
     pub nodes: BTreeMap<String, Node<X>>,
     /// Every etcd cluster that was bootstrapped since the last snapshot restore, oldest first.
     pub clusters: Vec<etcd::Cluster>,
+    /// The settings of the clusters that are bootstrapped from now on.
     pub settings: etcd::Settings,
     pub kubernetes: kubernetes::Api,
     /// What has happened since the user of the model last took the events.

@@ -58,9 +58,9 @@ impl<X> Model<X> {
     pub fn admit(&self, name: &str, change: Change<'_>) -> Result<(), Refusal> {
         let (cluster, via) = self.read(name)?;
         match change {
-            Change::Add(it) => cluster.may_add(&it.peer_url, &via, self.settings),
-            Change::Promote(it) => cluster.may_promote(it.member_id, &via, self.settings),
-            Change::Remove(it) => cluster.may_remove(it.member_id, &via, self.settings),
+            Change::Add(it) => cluster.may_add(&it.peer_url, &via),
+            Change::Promote(it) => cluster.may_promote(it.member_id, &via),
+            Change::Remove(it) => cluster.may_remove(it.member_id, &via),
         }
     }
 

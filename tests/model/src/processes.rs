@@ -154,6 +154,7 @@ impl<X> Model<X> {
         };
         self.clusters.push(Cluster {
             id: cluster,
+            settings: self.settings,
             members: vec![first],
             index: 1,
             term: 2,

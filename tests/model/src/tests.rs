@@ -144,7 +144,7 @@ fn a_member_that_has_lost_its_data_cannot_start_again() {
 #[test]
 fn a_strict_etcd_adds_one_learner_and_only_after_the_health_interval() {
     let mut model = Model::formed();
-    model.settings = Settings {
+    model.clusters[0].settings = Settings {
         max_learners: Some(1),
         all_connected: true,
         strict: true,

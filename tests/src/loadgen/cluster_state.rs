@@ -82,10 +82,11 @@ impl World {
     }
 
     pub(super) fn report(&self, name: &str, sequence: u64, pace: &Pace) -> NodeReport {
-        let mut report = self.state().model.report(name, pace);
+        let state = self.state();
+        let mut report = state.model.report(name, pace);
         report.sequence = sequence;
-        if let Some((address, role)) = self.node(name) {
-            report::fill(&mut report, name, &address, role);
+        if let Some(node) = state.model.nodes.get(name) {
+            report::fill(&mut report, name, &node.address, node.extra);
         }
         report
     }
@@ -103,12 +104,6 @@ impl World {
         result.duration_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         state.note(name, order, begun, result.problem.is_some());
         (result, exported)
-    }
-
-    fn node(&self, name: &str) -> Option<(String, Role)> {
-        let state = self.state();
-        let node = state.model.nodes.get(name)?;
-        Some((node.address.clone(), node.extra))
     }
 
     /// Locks the state and advances the model's clock.

@@ -2,6 +2,7 @@
 //! and the reports are simulated.
 
 use super::failover::is_newer_coordinator;
+use super::host::Machine;
 use super::network::{InFlight, Reader};
 use super::orders::Worker;
 use super::state::World;
@@ -37,26 +38,19 @@ struct Process {
 
 /// Starts the agent's process, unless it runs already.
 pub fn start(world: &Arc<World>, name: &str) {
-    let paths = world.paths(name);
-    let process = {
-        let mut state = world.lock();
-        let Some(machine) = state.model.nodes.get_mut(name) else {
-            return;
-        };
-        if !machine.alive || machine.agent.is_some() {
-            return;
-        }
-        machine.incarnation += 1;
-        Process {
-            world: Arc::clone(world),
-            name: name.to_owned(),
-            boot: machine.boot,
-            incarnation: machine.incarnation,
-            paths,
-        }
+    if world.machine(name, |it| !it.alive || it.agent.is_some()) {
+        return;
+    }
+    world.machine(name, |it| it.incarnation += 1);
+    let process = Process {
+        world: Arc::clone(world),
+        name: name.to_owned(),
+        boot: world.machine(name, |it| it.boot),
+        incarnation: world.machine(name, |it| it.incarnation),
+        paths: world.paths(name),
     };
     let task = tokio::spawn(run(process)).abort_handle();
-    world.with_machine(name, |it| it.agent = Some(task));
+    world.machine(name, |it| it.agent = Some(task));
 }
 
 /// The model's report of the node.
@@ -98,9 +92,8 @@ async fn run(process: Process) {
     let runner = match Runner::start(settings, Arc::clone(&outbox)).await {
         Ok(runner) => runner,
         Err(problem) => {
-            let mut state = process.world.lock();
-            return state
-                .checks
+            return process
+                .world
                 .violated(format!("the agent does not start: {problem}"));
         }
     };
@@ -125,10 +118,7 @@ fn backdate_journal(process: &Process) {
     let now = process.world.now_ms();
     let unfinished = journal::unfinished(&process.paths).unwrap_or_default();
     for id in unfinished {
-        let came = process
-            .world
-            .with_machine(&process.name, |it| it.accepted.get(&id).copied())
-            .flatten();
+        let came = process.machine(|it| it.accepted.get(&id).copied());
         let (Some(came), Ok(Some(mut entry))) = (came, journal::read(&process.paths, &id)) else {
             continue;
         };
@@ -159,7 +149,8 @@ async fn session(process: &Process, at: usize, runner: &Arc<Runner>, outbox: &Ar
         reader,
         last: Instant::now(),
     };
-    let Some(Theirs::Welcome(welcome)) = line.next(process).await else {
+    let first = line.reader.recv().await;
+    let Some(Theirs::Welcome(welcome)) = line.arrive(process, first).await else {
         return;
     };
     if runner.welcome(&welcome).is_err() {
@@ -179,15 +170,12 @@ async fn session(process: &Process, at: usize, runner: &Arc<Runner>, outbox: &Ar
 
 /// Checks that an agent never accepts a lower epoch than it has accepted before.
 fn check_epoch(process: &Process, epoch: u64) {
-    let mut state = process.world.lock();
-    let Some(machine) = state.model.nodes.get_mut(&process.name) else {
-        return;
-    };
-    let before = machine.epoch;
-    machine.epoch = before.max(epoch);
+    let before = process.machine(|it| std::mem::replace(&mut it.epoch, epoch));
     if epoch < before {
-        let line = format!("{} accepts epoch {epoch:x} after {before:x}", process.name);
-        state.checks.violated(line);
+        process.world.violated(format!(
+            "{} accepts epoch {epoch:x} after {before:x}",
+            process.name
+        ));
     }
 }
 
@@ -204,18 +192,15 @@ impl Line {
         let _ = self.sender.send(InFlight(self.last, message));
     }
 
-    /// Returns the coordinator's next message, or `None` once the session has ended.
-    async fn next(&mut self, process: &Process) -> Option<Theirs> {
-        loop {
-            let InFlight(arrival, message) = self.reader.recv().await?;
-            tokio::time::sleep_until(arrival).await;
-            if !process.world.passes(&process.name, self.at).await {
-                return None;
-            }
-            if message.message.is_some() {
-                return message.message;
-            }
-        }
+    /// Waits until a received message has arrived. Returns `None` once the session has ended.
+    async fn arrive(
+        &self,
+        process: &Process,
+        received: Option<InFlight<Theirs>>,
+    ) -> Option<Theirs> {
+        let InFlight(arrival, message) = received?;
+        tokio::time::sleep_until(arrival).await;
+        (process.world.passes(&process.name, self.at).await).then_some(message)
     }
 }
 
@@ -231,13 +216,8 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
         let mut report = false;
         tokio::select! {
             biased;
-            message = line.reader.recv() => {
-                let Some(InFlight(arrival, message)) = message else { return };
-                tokio::time::sleep_until(arrival).await;
-                if !process.world.passes(&process.name, line.at).await {
-                    return;
-                }
-                match message.message {
+            received = line.reader.recv() => {
+                match line.arrive(process, received).await {
                     Some(Theirs::Delivery(delivery)) => deliver(process, runner, *delivery),
                     Some(Theirs::Acknowledge(done)) => runner.acknowledge(&done.id),
                     Some(Theirs::Pace(asked)) => {
@@ -246,8 +226,8 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
                         }
                         pace = asked;
                     }
-                    Some(Theirs::Goodbye(_)) => return,
-                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_) | Theirs::Cancel(_)) | None => {}
+                    Some(Theirs::Goodbye(_)) | None => return,
+                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_) | Theirs::Cancel(_)) => {}
                 }
             }
             () = outbox.changed() => {
@@ -289,11 +269,9 @@ fn resend_results(runner: &Arc<Runner>, outbox: &Arc<Outbox>) {
 }
 
 fn deliver(process: &Process, runner: &Arc<Runner>, delivery: Delivery) {
-    let id = delivery.order.as_ref().map(|order| order.id.clone());
-    let now = process.world.now_ms();
-    if let (Some(id), Some(machine)) = (id, process.world.lock().model.nodes.get_mut(&process.name))
-    {
-        machine.accepted.entry(id).or_insert(now);
+    if let Some(order) = &delivery.order {
+        let now = process.world.now_ms();
+        process.machine(|it| *it.accepted.entry(order.id.clone()).or_insert(now));
     }
     runner.deliver(delivery);
 }
@@ -338,32 +316,32 @@ impl Process {
         }
     }
 
+    fn machine<T>(&self, with: impl FnOnce(&mut Machine) -> T) -> T {
+        self.world.machine(&self.name, with)
+    }
+
     fn runs(&self, unit: &str) -> bool {
-        let state = self.world.lock();
-        let machine = state.model.nodes.get(&self.name);
-        machine.is_some_and(|it| it.boot == self.boot && it.units.contains(unit))
+        self.machine(|it| it.boot == self.boot && it.units.contains(unit))
     }
 
     fn is_dead(&self) -> bool {
-        let state = self.world.lock();
-        let machine = state.model.nodes.get(&self.name);
-        machine.is_none_or(|it| it.incarnation != self.incarnation)
+        self.machine(|it| it.incarnation != self.incarnation)
+    }
+
+    fn end_unit(&self, unit: &str) {
+        self.machine(|machine| {
+            if machine.boot == self.boot {
+                machine.units.remove(unit);
+                machine.units_changed.notify_waiters();
+            }
+        });
     }
 
     /// Waits for the unit to end, as the agent does, and reads its result from the journal.
     async fn end(&self, job: &Job) -> Ending {
-        loop {
-            let changed = self
-                .world
-                .with_machine(&self.name, |it| Arc::clone(&it.units_changed));
-            let Some(changed) = changed else {
-                return std::future::pending().await;
-            };
-            let notified = changed.notified();
-            if !self.runs(&job.unit) {
-                break;
-            }
-            notified.await;
+        let changed = self.machine(|it| Arc::clone(&it.units_changed));
+        while self.runs(&job.unit) {
+            changed.notified().await;
         }
         if self.is_dead() {
             return std::future::pending().await;
@@ -385,9 +363,7 @@ impl Launcher for Units {
         if process.is_dead() {
             return std::future::pending().await;
         }
-        process
-            .world
-            .with_machine(&process.name, |it| it.units.insert(job.unit.clone()));
+        process.machine(|it| it.units.insert(job.unit.clone()));
         tokio::spawn(unit(process, job.order.id.clone(), job.unit.clone()));
         self.0.end(job).await
     }
@@ -405,7 +381,7 @@ impl Launcher for Units {
 async fn unit(process: Process, id: String, unit: String) {
     let entry = match journal::read(&process.paths, &id) {
         Ok(Some(entry)) if matches!(entry.state, Recorded::Running { .. }) => entry,
-        Ok(_) | Err(_) => return process.unit_ends(&unit),
+        Ok(_) | Err(_) => return process.end_unit(&unit),
     };
     let worker = process.worker(None);
     let material = sealed::take(&process.paths, &id).ok().flatten();
@@ -414,23 +390,10 @@ async fn unit(process: Process, id: String, unit: String) {
     };
     if worker.is_alive() {
         if let Err(problem) = journal::write_result(&process.paths, &entry, result) {
-            let mut state = process.world.lock();
-            state
-                .checks
+            process
+                .world
                 .violated(format!("the result cannot be written: {problem}"));
         }
-        process.unit_ends(&unit);
-    }
-}
-
-impl Process {
-    fn unit_ends(&self, unit: &str) {
-        let mut state = self.world.lock();
-        if let Some(machine) = state.model.nodes.get_mut(&self.name)
-            && machine.boot == self.boot
-        {
-            machine.units.remove(unit);
-            machine.units_changed.notify_waiters();
-        }
+        process.end_unit(&unit);
     }
 }

@@ -4,7 +4,7 @@
 
 use quorate_model::JOIN_SECRET;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Order, OrderResult};
+use quorate_proto::v1::{AddMember, Order, OrderResult, PromoteMember, RemoveMember};
 use std::collections::{BTreeMap, BTreeSet};
 use ulid::Ulid;
 
@@ -124,12 +124,8 @@ impl Checks {
         let mut answers = self.storage.get(name).into_iter().flatten();
         let last = answers.rfind(|(at, _)| *at <= decided_ms);
         if (stops || removes) && !last.is_some_and(|(_, may_go)| *may_go) {
-            let answers = if last.is_some() {
-                "said no"
-            } else {
-                "was not asked"
-            };
-            self.violated(format!("{name} is taken down, and storage {answers}"));
+            let verdict = last.map_or("was not asked", |_| "said no");
+            self.violated(format!("{name} is taken down, and storage {verdict}"));
         }
     }
 
@@ -361,48 +357,13 @@ fn others_alive(voters: &[Voter], member: u64) -> usize {
 
 /// The member that a membership order is about, or `None` for any other order.
 pub fn membership_subject(action: &Action) -> Option<String> {
-    match action {
-        Action::Init(_) => Some("the first member".to_owned()),
-        Action::AddMember(order) => Some(order.peer_url.clone()),
-        Action::StartMember(_) => None,
-        Action::PromoteMember(order) => Some(order.peer_url.clone()),
-        Action::RemoveMember(order) => Some(order.peer_url.clone()),
-        Action::RecoverMember(_) => Some("the only member".to_owned()),
-        Action::Preflight(_)
-        | Action::Install(_)
-        | Action::CreateAuthority(_)
-        | Action::ExportJoinMaterial(_)
-        | Action::PrepareMember(_)
-        | Action::FinishMember(_)
-        | Action::JoinWorker(_)
-        | Action::ConfigureLoadBalancer(_)
-        | Action::ApplyManifests(_)
-        | Action::ConfigureNode(_)
-        | Action::DeleteNode(_)
-        | Action::DrainNode(_)
-        | Action::TaintNode(_)
-        | Action::UntaintNode(_)
-        | Action::StopNode(_)
-        | Action::StartNode(_)
-        | Action::CheckStorage(_)
-        | Action::TakeDown(_)
-        | Action::Measure(_)
-        | Action::ReplacePod(_)
-        | Action::HandOver(_)
-        | Action::StopServing(_)
-        | Action::TakeSnapshot(_)
-        | Action::SendSnapshot(_)
-        | Action::Reset(_)
-        | Action::SignClient(_)
-        | Action::Check(_)
-        | Action::TryPorts(_)
-        | Action::SetServingNames(_)
-        | Action::ProbeEndpoint(_)
-        | Action::SetClusterEndpoint(_)
-        | Action::SetNodeEndpoint(_)
-        | Action::RestartKubeProxy(_)
-        | Action::RenewCertificates(_)
-        | Action::UploadConfig(_)
-        | Action::ApproveServing(_) => None,
+    if let Action::AddMember(AddMember { peer_url, .. })
+    | Action::PromoteMember(PromoteMember { peer_url, .. })
+    | Action::RemoveMember(RemoveMember { peer_url, .. }) = action
+    {
+        return Some(peer_url.clone());
     }
+    let bootstraps = matches!(action, Action::Init(_)).then_some("the first member");
+    let recovers = matches!(action, Action::RecoverMember(_)).then_some("the only member");
+    bootstraps.or(recovers).map(str::to_owned)
 }

@@ -109,7 +109,10 @@ impl Coordinator {
         let (clock, ids) = (Arc::clone(world), Arc::clone(world));
         let shared = Shared::new(
             store,
-            Arc::new(Network::new(world, self.at)),
+            Arc::new(Network {
+                world: Arc::clone(world),
+                at: self.at,
+            }),
             Arc::new(NoArtifacts),
             epoch,
             "simulated",
@@ -132,12 +135,7 @@ impl Coordinator {
                 site.run.send_modify(|number| *number += 1);
                 world.trace(&format!("the coordinator starts, epoch {epoch:x}"));
             }
-            Err(problem) => {
-                let mut state = world.lock();
-                state
-                    .checks
-                    .violated(format!("the coordinator does not start: {problem}"));
-            }
+            Err(problem) => world.violated(format!("the coordinator does not start: {problem}")),
         }
     }
 
@@ -162,13 +160,9 @@ impl Coordinator {
     /// Stops the coordinator once it learns that a newer one has taken over.
     async fn step_down(self: Arc<Self>) {
         let mut may_decide = self.site().may_decide.subscribe();
-        loop {
-            if may_decide.wait_for(|it| *it).await.is_err() {
-                return;
-            }
-            if may_decide.wait_for(|it| !*it).await.is_err() {
-                return;
-            }
+        while may_decide.wait_for(|it| *it).await.is_ok()
+            && may_decide.wait_for(|it| !*it).await.is_ok()
+        {
             self.crash();
         }
     }

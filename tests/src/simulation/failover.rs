@@ -26,8 +26,7 @@ pub async fn fail_over(world: Arc<World>, coordinators: Arc<Coordinators>) {
     world.back_up();
     world.sleep(0, 20_000).await;
     if let Err(error) = new.restore().await {
-        let line = format!("the backup cannot be restored: {error}");
-        world.lock().checks.violated(line);
+        world.violated(format!("the backup cannot be restored: {error}"));
         return;
     }
     new.start();

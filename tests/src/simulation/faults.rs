@@ -3,6 +3,7 @@
 use super::agent;
 use super::coordinator::{Coordinator, Coordinators};
 use super::failover::fail_over;
+use super::host::Machine;
 use super::random::Random;
 use super::site::SITES;
 use super::state::{State, Trigger, World};
@@ -19,7 +20,7 @@ const MOST: u64 = 9;
 const NEXT_WRITES: u64 = 100;
 const NEXT_STEPS: u64 = 120;
 /// A trigger that has not fired by then is given up.
-const STRIKES_WITHIN: Duration = Duration::from_secs(30);
+const TRIGGER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -72,7 +73,7 @@ const ALL: [Fault; 21] = [
 /// Injects the faults of this seed, and returns when all are over.
 pub async fn inject(world: Arc<World>, coordinators: Arc<Coordinators>, seed: u64) {
     let mut random = Random::new(seed ^ 2);
-    let names: Vec<String> = world.names();
+    let names = world.names();
     let mut tasks = JoinSet::new();
     if world.addresses > 1 {
         tasks.spawn(fail_over(Arc::clone(&world), Arc::clone(&coordinators)));
@@ -121,20 +122,18 @@ async fn one(
     after: u64,
 ) {
     let detail = format!("{name} for {} ms", lasts.as_millis());
-    let coordinator = coordinators.any(after);
+    let (coordinator, detail) = (coordinators.any(after), detail.as_str());
+    let coordinator_dies = |kind| async move {
+        world.fault(kind, detail);
+        coordinator.crash();
+        tokio::time::sleep(lasts).await;
+        coordinator.start();
+    };
     match fault {
-        Fault::CoordinatorDies => {
-            world.fault("the coordinator dies", &detail);
-            coordinator.crash();
-            tokio::time::sleep(lasts).await;
-            coordinator.start();
-        }
+        Fault::CoordinatorDies => coordinator_dies("the coordinator dies").await,
         Fault::CoordinatorDiesWriting => {
             if wait_for_trigger(world, &coordinator.site().writes, NEXT_WRITES, after).await {
-                world.fault("the coordinator dies writing", &detail);
-                coordinator.crash();
-                tokio::time::sleep(lasts).await;
-                coordinator.start();
+                coordinator_dies("the coordinator dies writing").await;
             }
         }
         Fault::AgentDies => agent_dies(world, name, lasts, "an agent dies").await,
@@ -150,10 +149,10 @@ async fn one(
                 host_dies(world, &name, lasts, false, "within an order").await;
             }
         }
-        Fault::HostDies => host_dies(world, name, lasts, false, &detail).await,
-        Fault::HostIsReplaced => host_dies(world, name, lasts, true, &detail).await,
+        Fault::HostDies => host_dies(world, name, lasts, false, detail).await,
+        Fault::HostIsReplaced => host_dies(world, name, lasts, true, detail).await,
         Fault::LinkIsCut => {
-            world.fault("a line is cut", &detail);
+            world.fault("a line is cut", detail);
             let now = world.now_ms();
             // Cut the link to all coordinators, or to one.
             let all = world.addresses == 1 || after.is_multiple_of(2);
@@ -163,21 +162,21 @@ async fn one(
             set_cut(world, name, to, None);
         }
         Fault::ConnectionResets => {
-            world.fault("a connection breaks", &detail);
+            world.fault("a connection breaks", detail);
             let mut state = world.lock();
             state.sessions.iter_mut().for_each(|it| it.reset(name));
         }
         Fault::Partition => {
-            world.fault("etcd is partitioned", &detail);
+            world.fault("etcd is partitioned", detail);
             world.isolate(name);
             tokio::time::sleep(lasts).await;
             world.set_partition(name, 0);
         }
         Fault::EtcdDies => {
-            world.fault("etcd dies", &detail);
+            world.fault("etcd dies", detail);
             world.kill_etcd(name);
         }
-        Fault::ManualReset => manual_reset(world, name, &detail),
+        Fault::ManualReset => manual_reset(world, name, detail),
         Fault::ManualAdd => manual_add(world, name),
     }
 }
@@ -185,63 +184,44 @@ async fn one(
 /// Returns whether the trigger fired before the faults ended.
 async fn wait_for_trigger(world: &World, trigger: &Trigger, among: u64, after: u64) -> bool {
     trigger.arm(1 + after % among);
-    let fell = tokio::time::timeout(STRIKES_WITHIN, trigger.fired.notified()).await;
-    fell.is_ok() && !world.lock().faults_over
+    let fired = tokio::time::timeout(TRIGGER_TIMEOUT, trigger.fired.notified()).await;
+    fired.is_ok() && !world.lock().faults_over
 }
 
 async fn agent_dies(world: &Arc<World>, name: &str, lasts: Duration, kind: &'static str) {
     world.fault(kind, &format!("{name} for {} ms", lasts.as_millis()));
-    world.with_machine(name, |it| it.kill_agent());
+    world.machine(name, |it| it.kill_agent());
     tokio::time::sleep(lasts).await;
     agent::start(world, name);
 }
 
 fn set_cut(world: &World, name: &str, to: impl Fn(usize) -> bool, since: Option<u64>) {
-    if let Some(machine) = world.lock().model.nodes.get_mut(name) {
-        for at in (0..SITES).filter(|at| to(*at)) {
-            machine.cut_since[at] = since;
-        }
+    for at in (0..SITES).filter(|at| to(*at)) {
+        world.machine(name, |it| it.cut_since[at] = since);
     }
 }
 
 /// May kill the host of another member when a removal begins.
 pub async fn another_member_dies(world: Arc<World>, removed: String) {
-    let (name, lasts) = {
-        let mut state = world.lock();
-        if !state.fault_occurs(300) {
-            return;
-        }
-        let others: Vec<String> = state
-            .model
-            .nodes
-            .values()
-            .filter(|it| it.name != removed && it.etcd.runs())
-            .map(|it| it.name.clone())
-            .collect();
-        if others.is_empty() {
-            return;
-        }
-        let lasts = state.random.between(1_000, 60_000);
-        (
-            state.random.pick(&others).clone(),
-            Duration::from_millis(lasts),
-        )
-    };
+    let mut others = world.names();
+    others.retain(|name| *name != removed && world.machine(name, |it| it.etcd.runs()));
+    if !world.lock().fault_occurs(300) || others.is_empty() {
+        return;
+    }
+    let lasts = Duration::from_millis(world.lock().random.between(1_000, 60_000));
+    let name = world.lock().random.pick(&others);
     let detail = format!("{name} while {removed} leaves");
-    host_dies(&world, &name, lasts, false, &detail).await;
+    host_dies(&world, name, lasts, false, &detail).await;
 }
 
 /// May kill the coordinator, an agent or a host during an operation. During a shutdown or a start it may also cut all power.
 pub async fn during_operation(world: Arc<World>, coordinators: Arc<Coordinators>, power: bool) {
-    let (which, lasts, after) = {
-        let mut state = world.lock();
-        if state.faults_over {
-            return;
-        }
-        let which = state.random.between(0, 5);
-        let lasts = Duration::from_millis(state.random.between(100, 30_000));
-        (which, lasts, state.random.next())
-    };
+    if world.lock().faults_over {
+        return;
+    }
+    let which = world.lock().random.between(0, 5);
+    let lasts = Duration::from_millis(world.lock().random.between(100, 30_000));
+    let after = world.lock().random.next();
     let fault = match which {
         0 => Fault::CoordinatorDiesWriting,
         1 => Fault::HostDiesAtStep,
@@ -259,7 +239,7 @@ async fn power_cut(world: &Arc<World>, coordinators: &Coordinators, lasts: Durat
         return;
     }
     world.fault("the power is cut", &format!("for {} ms", lasts.as_millis()));
-    let names: Vec<String> = world.names();
+    let names = world.names();
     coordinators.crash();
     for name in &names {
         world.power_off(name);
@@ -287,24 +267,13 @@ async fn host_dies(world: &Arc<World>, name: &str, lasts: Duration, empty: bool,
         false => "a host dies",
     };
     world.fault(kind, detail);
-    if !world
-        .lock()
-        .model
-        .nodes
-        .get(name)
-        .is_some_and(|it| it.alive)
-    {
+    if !world.machine(name, |it| it.alive) {
         return;
     }
     world.power_off(name);
     tokio::time::sleep(lasts).await;
     // The operator may have replaced the machine meanwhile.
-    let is_off = world
-        .lock()
-        .model
-        .nodes
-        .get(name)
-        .is_some_and(|it| !it.alive);
+    let is_off = world.machine(name, |it| !it.alive);
     if empty && is_off && !is_voter(&world.lock(), name) {
         world.reinstall(name);
     }
@@ -326,41 +295,34 @@ fn manual_reset(world: &World, name: &str, detail: &str) {
 fn manual_add(world: &World, name: &str) {
     world.settle();
     let now = world.now_ms();
-    let added = {
-        let mut state = world.lock();
-        let id = state.model.next_id() << 20 | 0xb;
-        // A voter that never starts, together with one that stays down, would lose the quorum permanently. That is a goal of its own.
-        let mut machines = state.model.nodes.values();
-        let short = machines
-            .any(|it| (it.etcd.stopped || it.gone || it.lost_voter) && is_voter(&state, &it.name));
-        let learner = state.random.chance(500) || short;
-        let add = AddMember {
-            peer_url: format!("https://10.0.9.{}:2380", (id >> 20) % 250),
-            ..AddMember::default()
-        };
-        let (Ok(()), Some(via)) = (
-            state.model.admit(name, Change::Add(&add)),
-            state.model.connections(name),
-        ) else {
-            return;
-        };
-        state.orphans.insert(id);
-        state.model.cluster_mut(via.cluster).map(|cluster| {
-            let learner = learner || cluster.voters().count() < 3;
-            cluster.add(id, &add.peer_url, learner, now);
-            format!("{id:x}, learner: {learner}")
-        })
+    let mut state = world.lock();
+    let id = state.model.next_id() << 20 | 0xb;
+    // A voter that never starts, together with one that stays down, would lose the quorum permanently. That is a goal of its own.
+    let stays_down = |it: &Machine| it.etcd.stopped || it.gone || it.lost_voter;
+    let is_short =
+        (state.model.nodes.values()).any(|it| stays_down(it) && is_voter(&state, &it.name));
+    let learner = state.random.chance(500) || is_short;
+    let add = AddMember {
+        peer_url: format!("https://10.0.9.{}:2380", (id >> 20) % 250),
+        ..AddMember::default()
     };
-    if let Some(detail) = added {
-        world.fault("a member is added by hand", &detail);
+    if state.model.admit(name, Change::Add(&add)).is_ok()
+        && let Some(cluster) = state.model.clusters.last_mut()
+    {
+        let learner = learner || cluster.voters().count() < 3;
+        cluster.add(id, &add.peer_url, learner, now);
+        state.orphans.insert(id);
+        drop(state);
+        world.fault(
+            "a member is added by hand",
+            &format!("{id:x}, learner: {learner}"),
+        );
     }
 }
 
 /// Whether the node is a voter, or holds data of a cluster that was replaced.
 fn is_voter(state: &State, name: &str) -> bool {
-    let Some(machine) = state.model.nodes.get(name) else {
-        return false;
-    };
+    let machine = &state.model.nodes[name];
     let mut members = state.model.members().iter();
     let data = machine.etcd.data;
     members.any(|it| !it.learner && it.peer_url == machine.peer_url)

@@ -33,6 +33,16 @@ pub enum Goal {
     Power { on: bool },
 }
 
+impl Goal {
+    /// The number of the node that this goal removes.
+    pub fn removed(&self) -> Option<usize> {
+        let Goal::Leave { node, .. } = self else {
+            return None;
+        };
+        Some(*node)
+    }
+}
+
 /// The state of the node that is to be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
@@ -94,21 +104,10 @@ pub fn unmet(goals: &[Goal], world: &World) -> Option<String> {
     if let Some(machine) = lacks {
         return Some(format!("{} does not serve the new endpoint", machine.name));
     }
-    let left = goals.iter().find_map(|goal| match goal {
-        Goal::Leave { node, .. } if !wanted.contains(&name_of(*node)) => Some(name_of(*node)),
-        Goal::Leave { .. }
-        | Goal::Members { .. }
-        | Goal::Rotation
-        | Goal::Snapshot
-        | Goal::Recovery { .. }
-        | Goal::Power { .. } => None,
-    });
-    let remains = |name: &String| {
-        let machine = state.model.nodes.get(name)?;
-        let clean = machine.etcd.data.is_none() && machine.marks.cluster_id.is_empty();
-        (!machine.gone && !clean).then(|| format!("{name} was not reset"))
-    };
-    left.as_ref().and_then(remains)
+    let mut removed = goals.iter().filter_map(Goal::removed).map(name_of);
+    let machine = &state.model.nodes[&removed.find(|it| !wanted.contains(it))?];
+    let is_clean = machine.etcd.data.is_none() && machine.marks.cluster_id.is_empty();
+    (!machine.gone && !is_clean).then(|| format!("{} was not reset", machine.name))
 }
 
 /// Like [`unmet`], for the time after the faults: a cluster that was shut down is stopped entirely, and any other runs entirely.
@@ -125,13 +124,8 @@ pub fn unsettled(goals: &[Goal], world: &World) -> Option<String> {
         return Some("a member that was added by hand is still there".to_owned());
     }
     let epoch = world.active_site().map(Site::epoch).unwrap_or_default();
-    let members = state
-        .model
-        .nodes
-        .values()
-        .filter(|it| wanted.contains(&it.name));
-    for machine in members {
-        let name = &machine.name;
+    for name in &wanted {
+        let machine = &state.model.nodes[name];
         if machine.epoch >> EPOCH_TENURE_SHIFT != epoch >> EPOCH_TENURE_SHIFT {
             return Some(format!("{name} has not found the coordinator"));
         }

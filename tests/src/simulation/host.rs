@@ -82,7 +82,7 @@ impl World {
     /// Changes a machine, which gets the current time, and lets etcd react.
     pub fn change(&self, name: &str, change: impl FnOnce(&mut Machine, u64)) {
         let now = self.now_ms();
-        self.with_machine(name, |machine| change(machine, now));
+        self.machine(name, |machine| change(machine, now));
         self.settle();
     }
 
@@ -100,7 +100,7 @@ impl World {
     }
 
     pub fn power_on(&self, name: &str) {
-        if self.with_machine(name, |it| it.gone) != Some(false) {
+        if self.machine(name, |it| it.gone) {
             return;
         }
         let _ = std::fs::remove_dir_all(self.paths(name).runtime());
@@ -116,7 +116,7 @@ impl World {
     /// Gives the machine an empty disk. It enrolls with the active coordinator, so a superseded one does not know its identity.
     pub fn reinstall(&self, name: &str) {
         let was_restored = self.was_restored();
-        self.with_machine(name, |machine| {
+        self.machine(name, |machine| {
             machine.wipe();
             machine.accepted.clear();
             machine.epoch = 0;

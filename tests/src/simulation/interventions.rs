@@ -47,7 +47,7 @@ fn scatter_log(world: &World) {
 /// Loses the machine permanently.
 fn lose(world: &World, name: &str) {
     world.power_off(name);
-    world.with_machine(name, |it| it.gone = true);
+    world.machine(name, |it| it.gone = true);
 }
 
 /// Replaces or reinstalls the machine. It keeps its name and enrolls again.
@@ -55,7 +55,7 @@ async fn replace_machine(world: &Arc<World>, name: &str) {
     world.power_off(name);
     world.sleep(500, 5_000).await;
     world.reinstall(name);
-    world.with_machine(name, |it| (it.gone, it.lost_voter) = (false, true));
+    world.machine(name, |it| (it.gone, it.lost_voter) = (false, true));
     world.power_on(name);
     agent::start(world, name);
     world.trace(&format!("{name} is a new machine"));
@@ -79,14 +79,11 @@ pub async fn replace_if_revoked(world: &Arc<World>, goal: &Goal) {
 
 /// Starts the etcd that a refusal says to restart, if a recovery has stopped it for good.
 pub fn restart_as_advised(world: &World, advice: &str) {
-    let stopped = {
-        let state = world.lock();
-        let named = |name: &str| advice.starts_with(&format!("on {name}: systemctl restart etcd"));
-        let mut machines = state.model.nodes.values();
-        let machine = machines.find(|it| it.alive && it.etcd.disabled && named(&it.name));
-        machine.map(|it| it.name.clone())
-    };
-    if let Some(name) = stopped {
+    let is_named =
+        |name: &String| advice.starts_with(&format!("on {name}: systemctl restart etcd"));
+    if let Some(name) = world.names().into_iter().find(is_named)
+        && world.machine(&name, |it| it.alive && it.etcd.disabled)
+    {
         world.trace(&format!("etcd is restarted by hand on {name}"));
         world.change(&name, |machine, now| {
             machine.etcd.enable(now);
@@ -97,9 +94,7 @@ pub fn restart_as_advised(world: &World, advice: &str) {
 
 pub fn is_revoked(world: &World, name: &str) -> bool {
     let at = *world.active.borrow();
-    let state = world.lock();
-    at.zip(state.model.nodes.get(name))
-        .is_some_and(|(at, it)| it.is_revoked(at))
+    at.is_some_and(|at| world.machine(name, |it| it.is_revoked(at)))
 }
 
 impl World {

@@ -25,7 +25,7 @@ const POLL_MS: u64 = 200;
 /// A message and its time of arrival.
 pub struct InFlight<T>(pub Instant, pub T);
 
-pub type ToAgent = mpsc::Sender<InFlight<CoordinatorMessage>>;
+pub type ToAgent = mpsc::Sender<InFlight<Ours>>;
 pub type FromAgent = mpsc::UnboundedReceiver<InFlight<Theirs>>;
 
 /// The coordinator's side of all sessions. It is lost with the process.
@@ -62,20 +62,16 @@ impl Sessions {
 impl World {
     /// Whether this machine can connect to the coordinator at that site.
     pub fn reaches(&self, name: &str, at: usize) -> bool {
-        let state = self.lock();
-        let free = state
-            .model
-            .nodes
-            .get(name)
-            .is_some_and(|it| it.alive && it.cut_since[at].is_none() && !it.is_revoked(at));
+        let free = self.machine(name, |it| {
+            it.alive && it.cut_since[at].is_none() && !it.is_revoked(at)
+        });
         self.sites[at].is_up() && free
     }
 
     /// Holds a message back while the link is cut. Returns false if the cut is noticed and the session ends.
     pub async fn passes(&self, name: &str, at: usize) -> bool {
         loop {
-            let cut = self.with_machine(name, |it| it.cut_since[at]).flatten();
-            match cut {
+            match self.machine(name, |it| it.cut_since[at]) {
                 None => return true,
                 Some(since) if self.now_ms() - since > CUT_NOTICED_MS => return false,
                 Some(_) => tokio::time::sleep(Duration::from_millis(POLL_MS)).await,
@@ -106,9 +102,6 @@ impl World {
             heartbeat_seconds: HEARTBEAT_SECONDS,
             endpoints: vec!["coordinator:7443".to_owned()],
         });
-        let welcome = CoordinatorMessage {
-            message: Some(welcome),
-        };
         let _ = line.try_send(InFlight(Instant::now() + self.latency(), welcome));
         let runs = &hello.running_orders;
         self.trace(&format!("{name} connects to {epoch:x}: runs {runs:?}"));
@@ -150,31 +143,22 @@ impl World {
             }
         }
         // A dead host closes no connection, so the coordinator notices only after a while.
-        if self.is_silent(&name, at) {
+        if self.machine(&name, |it| !it.alive || it.cut_since[at].is_some()) {
             self.sleep(10_000, CUT_NOTICED_MS).await;
         }
         let events = {
             let mut state = self.lock();
             let sessions = &mut state.sessions[at];
-            let Some(view) = sessions.views.get_mut(&name) else {
+            let view = sessions.views.get_mut(&name);
+            let Some(view) = view.filter(|it| it.number == number) else {
                 return;
             };
-            if view.number != number {
-                return;
-            }
             view.line = None;
             sessions.events.clone()
         };
         if let Some(events) = events {
             let _ = events.send(AgentEvent::Disconnected(name)).await;
         }
-    }
-
-    /// Whether the end of the session cannot reach the coordinator.
-    fn is_silent(&self, name: &str, at: usize) -> bool {
-        let state = self.lock();
-        let machine = state.model.nodes.get(name);
-        machine.is_none_or(|it| !it.alive || it.cut_since[at].is_some())
     }
 
     /// Returns false if the coordinator has died.
@@ -237,27 +221,18 @@ impl World {
     }
 }
 
-pub type Reader = mpsc::Receiver<InFlight<CoordinatorMessage>>;
+pub type Reader = mpsc::Receiver<InFlight<Ours>>;
 
 /// The agents as the coordinator at one site sees them.
 pub struct Network {
-    world: Arc<World>,
-    at: usize,
-}
-
-impl Network {
-    pub fn new(world: &Arc<World>, at: usize) -> Self {
-        Network {
-            world: Arc::clone(world),
-            at,
-        }
-    }
+    pub world: Arc<World>,
+    pub at: usize,
 }
 
 #[tonic::async_trait]
 impl Agents for Network {
     fn all(&self) -> Vec<AgentState> {
-        let names: Vec<String> = self.world.names();
+        let names = self.world.names();
         names.iter().filter_map(|name| self.get(name)).collect()
     }
 
@@ -286,22 +261,16 @@ impl Agents for Network {
 
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
         let away = || Problem::new("agent-away", "there is no session").at(name);
-        let order = match &message.message {
-            Some(Ours::Delivery(delivery)) => delivery.order.clone(),
-            Some(_) | None => None,
-        };
-        let world = &self.world;
-        match (&order, &message.message) {
-            (Some(order), _) => world.check_order(name, self.at, order),
-            (None, Some(Ours::Acknowledge(done))) => {
-                world.lock().checks.result_stored(self.at, &done.id);
-            }
-            (None, _) => {}
+        let (world, message) = (&self.world, message.message.ok_or_else(away)?);
+        let mut times = 1;
+        if let Ours::Delivery(delivery) = &message
+            && let Some(order) = &delivery.order
+        {
+            world.check_order(name, self.at, order);
+            times += world.twice("an order arrives twice", name);
+        } else if let Ours::Acknowledge(done) = &message {
+            world.lock().checks.result_stored(self.at, &done.id);
         }
-        let times = match &order {
-            Some(_) => 1 + world.twice("an order arrives twice", name),
-            None => 1,
-        };
         for _ in 0..times {
             let latency = world.latency();
             let mut state = world.lock();
@@ -316,18 +285,12 @@ impl Agents for Network {
     }
 
     async fn revoke(&self, _who: &str, name: &str, id: &str) -> Result<(), Problem> {
-        {
-            let mut state = self.world.lock();
-            let Some(machine) = state.model.nodes.get_mut(name) else {
-                return Ok(());
-            };
-            if node_id(machine) != id || machine.is_revoked(self.at) {
-                return Ok(());
-            }
-            machine.revoked[self.at] = Some(machine.disk);
-            state.sessions[self.at].reset(name);
+        let (world, at) = (&self.world, self.at);
+        if world.machine(name, |it| node_id(it) == id && !it.is_revoked(at)) {
+            world.machine(name, |it| it.revoked[at] = Some(it.disk));
+            world.lock().sessions[at].reset(name);
+            world.trace(&format!("{id} is revoked"));
         }
-        self.world.trace(&format!("{id} is revoked"));
         Ok(())
     }
 }
@@ -343,11 +306,8 @@ impl World {
         self.trace(&format!("order {id} {kind} to {name}, epoch {epoch:x}"));
         let mut state = self.lock();
         let voters = state.voters();
-        let learners = state
-            .own_members()
-            .filter(|it| it.learner)
-            .map(|it| it.peer_url.clone())
-            .collect();
+        let learners = state.own_members().filter(|it| it.learner);
+        let learners = learners.map(|it| it.peer_url.clone()).collect();
         let shown = format!("{order:?}");
         let truth = Membership {
             voters: &voters,

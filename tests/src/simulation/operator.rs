@@ -149,12 +149,7 @@ impl Goal {
         };
         let (name, other) = (name_of(*node), successor.filter(|it| it != node));
         // A successor with the same name is not dead. An operator who missed the first answer is told to ask again without `dead`.
-        let is_gone = world
-            .lock()
-            .model
-            .nodes
-            .get(&name)
-            .is_some_and(|it| it.gone);
+        let is_gone = world.machine(&name, |it| it.gone);
         RemovalRequest {
             // The refusal advises `dead` after a restore of a backup in which the node was revoked but still in the file.
             dead: (*state == NodeState::Dead && is_gone) || is_revoked(world, &name),
@@ -278,24 +273,14 @@ pub async fn operate(world: Arc<World>, coordinators: Arc<Coordinators>, goals: 
     for (at, goal) in goals.iter().enumerate() {
         world.trace(&format!("wish: {goal:?}"));
         prepare(&world, goal).await;
-        let removed = match goal {
-            Goal::Leave { node, .. } => Some((name_of(*node), peer_url_of(*node))),
-            Goal::Members { .. }
-            | Goal::Rotation
-            | Goal::Snapshot
-            | Goal::Recovery { .. }
-            | Goal::Power { .. } => None,
-        };
+        let removed = goal.removed().map(|it| (name_of(it), peer_url_of(it)));
         world.lock().checks.expect_removal(removed);
         if *goal == (Goal::Power { on: true }) {
             world.lock().checks.expect_shutdown(false);
         }
         meet(&world, &coordinators, goal).await;
         if let Some(why) = unmet(&goals[..=at], &world) {
-            let mut state = world.lock();
-            state
-                .checks
-                .violated(format!("{goal:?} is reported as done, but {why}"));
+            world.violated(format!("{goal:?} is reported as done, but {why}"));
         }
     }
     let stop = Goal::Power { on: false };
@@ -410,9 +395,7 @@ async fn ended(world: &Arc<World>, coordinators: &Coordinators, goal: &Goal, id:
             continue;
         };
         let Some(operation) = listed.operations.into_iter().find(|it| it.id == id) else {
-            let mut state = world.lock();
-            let line = format!("the acknowledged operation {id} is unknown");
-            state.checks.violated(line);
+            world.violated(format!("the acknowledged operation {id} is unknown"));
             return "lost".to_owned();
         };
         if let Some(problem) = &operation.problem {

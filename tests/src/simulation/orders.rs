@@ -77,7 +77,10 @@ impl Worker {
                 run.result.set_status(OrderStatus::Refused);
                 Err(problem)
             }
-            Err(_) if self.is_alive() => Err(Problem::new("order-timeout", "the order timed out")),
+            Err(_) if self.is_alive() => Err(Problem::new(
+                "order-timeout",
+                "the order did not finish in time",
+            )),
             Ok(Err(Abort::Died)) | Err(_) => return None,
         };
         run.result.duration_ms = self.world.now_ms() - began;
@@ -94,11 +97,10 @@ impl Worker {
     }
 
     pub fn is_alive(&self) -> bool {
-        let is_alive = self.world.with_machine(&self.name, |machine| {
+        self.world.machine(&self.name, |machine| {
             let same_agent = self.incarnation.is_none_or(|it| it == machine.incarnation);
             machine.alive && machine.boot == self.boot && same_agent
-        });
-        is_alive == Some(true)
+        })
     }
 
     async fn take_steps<'a>(&self, order: &Order, run: &mut Execution<'a>) -> Result<(), Abort> {
@@ -108,7 +110,7 @@ impl Worker {
         let rate = self.world.lock().failures_per_mille;
         if self.world.lock().fault_occurs(rate) {
             self.world.fault("order fails", action.kind());
-            return Err(Problem::new("tool-failed", "injected failure").into());
+            return Err(Problem::new("tool-failed", "a tool had a bad day").into());
         }
         if let Action::Reset(_) = action {
             let state = &mut *self.world.lock();

@@ -9,7 +9,6 @@ use super::goals::{
     BALANCER, BALANCER_ADDRESS, Goal, NodeState, address_of, name_of, unsettled, voters_of,
 };
 use super::host::Host;
-use super::log::Log;
 use super::operator::operate;
 use super::random::Random;
 use super::site::SITES;
@@ -60,11 +59,13 @@ pub fn run(seed: u64, scratch: &Path, options: Options) -> std::io::Result<Repor
         .enable_time()
         .start_paused(true)
         .build()?;
-    let log = Log::default();
-    let logged = seed.is_multiple_of(LOGGED_EVERY);
-    let subscriber = logged.then(|| log.subscriber());
-    let guard = subscriber.map(tracing::subscriber::set_default);
-    let report = runtime.block_on(run_schedule(seed, folder.path(), &options, &log));
+    let log = tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::TRACE)
+        .with_ansi(false)
+        .with_writer(std::fs::File::create(folder.path().join("log"))?);
+    let is_logged = seed.is_multiple_of(LOGGED_EVERY);
+    let guard = is_logged.then(|| tracing::subscriber::set_default(log.finish()));
+    let report = runtime.block_on(run_schedule(seed, folder.path(), &options));
     drop(guard);
     // Frees what the tasks of dead processes still hold.
     drop(runtime);
@@ -135,7 +136,7 @@ fn recovery(random: &mut Random, members: usize) -> Vec<Goal> {
     before.into_iter().chain([recovery]).collect()
 }
 
-async fn run_schedule(seed: u64, folder: &Path, options: &Options, log: &Log) -> Report {
+async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let goals = options.goals.clone();
     let goals = goals.unwrap_or_else(|| goals_of(&mut Random::new(seed ^ 3)));
     let mut random = Random::new(seed ^ 4);
@@ -200,10 +201,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options, log: &Log) ->
     if world.lock().checks.violations().is_empty() {
         match converged {
             true => stays_converged(&world, &goals).await,
-            false => {
-                let line = format!("no convergence: {}", describe(&world, &goals));
-                world.lock().checks.violated(line);
-            }
+            false => world.violated(format!("no convergence: {}", describe(&world, &goals))),
         }
     }
     for site in &world.sites {
@@ -212,7 +210,6 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options, log: &Log) ->
         world.lock().checks.disk(&contents, active);
     }
     check_files(&world, folder);
-    world.lock().checks.no_secret_in("the log", &log.bytes());
     operating.abort();
     let mut coverage = Coverage::default();
     for site in &world.sites {
@@ -246,15 +243,8 @@ fn end_faults(world: &Arc<World>, coordinators: &Coordinators) {
         state.faults_over = true;
         state.storage = Answer::Yes;
     }
-    let names: Vec<String> = world.names();
-    for name in names {
-        let alive = world
-            .lock()
-            .model
-            .nodes
-            .get(&name)
-            .is_some_and(|it| it.alive);
-        if !alive {
+    for name in world.names() {
+        if world.machine(&name, |it| !it.alive) {
             world.power_on(&name);
         }
         agent::start(world, &name);
@@ -266,23 +256,19 @@ fn end_faults(world: &Arc<World>, coordinators: &Coordinators) {
 async fn stays_converged(world: &World, goals: &[Goal]) {
     tokio::time::sleep(REST).await;
     if let Some(why) = unsettled(goals, world) {
-        let line = format!("{goals:?} are no longer met: {why}");
-        world.lock().checks.violated(line);
+        world.violated(format!("{goals:?} are no longer met: {why}"));
     }
 }
 
 fn describe(world: &World, goals: &[Goal]) -> String {
     let unmet = unsettled(goals, world).unwrap_or_default();
     let state = world.lock();
-    let members = state.model.members().iter();
-    let learners: Vec<&str> = members
-        .filter(|it| it.learner)
-        .map(|it| it.peer_url.as_str())
-        .collect();
-    format!("{}; learners {learners:?}", unmet)
+    let learners = state.model.members().iter().filter(|it| it.learner);
+    let learners: Vec<_> = learners.map(|it| &it.peer_url).collect();
+    format!("{unmet}; learners {learners:?}")
 }
 
-/// Checks that no secret is on an agent's disk. The `run` folders are skipped, because they are in memory on a real node.
+/// Checks that no secret is in the log or on an agent's disk. The `run` folders are skipped, because they are in memory on a real node.
 fn check_files(world: &World, folder: &Path) {
     let mut folders = vec![folder.to_owned()];
     while let Some(next) = folders.pop() {

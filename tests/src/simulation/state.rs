@@ -121,8 +121,13 @@ impl World {
         state
     }
 
-    pub fn with_machine<T>(&self, name: &str, with: impl FnOnce(&mut Machine) -> T) -> Option<T> {
-        self.lock().model.nodes.get_mut(name).map(with)
+    /// Machines are never removed from a schedule.
+    pub fn machine<T>(&self, name: &str, with: impl FnOnce(&mut Machine) -> T) -> T {
+        with(self.lock().model.nodes.get_mut(name).expect("a machine"))
+    }
+
+    pub fn violated(&self, what: impl Into<String>) {
+        self.lock().checks.violated(what);
     }
 
     pub fn names(&self) -> Vec<String> {
@@ -153,7 +158,7 @@ impl World {
     }
 
     pub fn paths(&self, name: &str) -> Paths {
-        let disk = self.with_machine(name, |it| it.disk).unwrap_or_default();
+        let disk = self.machine(name, |it| it.disk);
         Paths::under(self.folder.join(format!("{name}-{disk}")))
     }
 

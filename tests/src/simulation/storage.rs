@@ -21,14 +21,14 @@ pub async fn check(worker: &Worker, order: &CheckStorage) -> Result<(), Abort> {
     if world.lock().storage == Answer::Silence {
         let timeout_ms = u64::from(order.within_seconds) * 1_000;
         worker.work(timeout_ms, timeout_ms).await?;
-        return Err(Problem::new("tool-timeout", "the storage check timed out").into());
+        return Err(Problem::new("tool-timeout", "no answer in time").into());
     }
     let mut state = world.lock();
     let yes = state.storage == Answer::Yes;
     (state.checks).storage_answered(&order.node, world.now_ms(), yes);
     match yes {
         true => Ok(()),
-        false => Err(Problem::new(NO, "too few replicas would remain").into()),
+        false => Err(Problem::new(NO, "data would be on too few machines").into()),
     }
 }
 
