@@ -1,7 +1,7 @@
 //! What has ended is kept up to a number.
 
 use super::*;
-use crate::engine::records::OperationState;
+use crate::engine::state::{OperationKind, OperationState};
 use crate::store::{FINISHED_OPERATIONS_KEPT, Kind, Prefix};
 
 /// Of long ago: identifiers sort by age.
@@ -9,7 +9,7 @@ fn ended(number: usize) -> OperationRecord {
     OperationRecord {
         id: format!("{number:026}"),
         cluster: "c".to_owned(),
-        kind: "apply".to_owned(),
+        kind: OperationKind::Apply,
         state: OperationState::Done,
         ordered_by: "admin/test".to_owned(),
         started_ms: 1,
@@ -35,7 +35,7 @@ async fn the_oldest_operations_are_forgotten() {
     store.commit(old).await.expect("written");
     let engine = start(&world, &store);
     let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "done");
+    done(&engine, &operation).await;
     let left = store.revisions(&Prefix::all(Kind::Operation)).len();
     assert_eq!(left, FINISHED_OPERATIONS_KEPT + 1, "and the one of now");
     let oldest = engine.shared.operation(&ended(0).id).expect("store");

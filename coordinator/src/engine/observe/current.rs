@@ -1,0 +1,70 @@
+//! Observes a cluster once, for an operator's request. These facts lack the step failures and preflight findings that
+//! the cluster's loop knows.
+
+use super::pace::FRESH_AT_REST_MS;
+use super::sources::Sources;
+use super::tracker::Tracker;
+use super::{facts, observer};
+use crate::engine::agents::AgentState;
+use crate::engine::shared::Shared;
+use crate::engine::state::{ClusterRecord, desired};
+use quorate_planner::model::{Facts, Intent, Time};
+use quorate_proto::v1::Problem;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A record's desired state, and the facts that were observed for it.
+#[derive(Clone)]
+pub struct Observation {
+    pub intent: Intent,
+    pub facts: Facts,
+    pub now: Time,
+}
+
+impl Observation {
+    pub fn of(shared: &Shared, record: &ClusterRecord) -> Result<Self, Problem> {
+        let (intent, now) = (desired::intent(record), shared.now());
+        let facts = facts_from(shared, record, &intent, &shared.agents_of(record), now)?;
+        Ok(Observation { intent, facts, now })
+    }
+}
+
+/// The facts according to `agents`, which the caller may have filtered.
+pub fn facts_from(
+    shared: &Shared,
+    record: &ClusterRecord,
+    intent: &Intent,
+    agents: &BTreeMap<String, AgentState>,
+    now: Time,
+) -> Result<Facts, Problem> {
+    let slot = shared.slot(&record.name)?;
+    let pending = shared.pending(&record.name)?;
+    let pending: Vec<_> = pending.into_iter().map(Arc::new).collect();
+    let findings = BTreeMap::new();
+    let sources = Sources {
+        record,
+        intent,
+        agents,
+        change: slot.map(|slot| slot.change),
+        troubles: &[],
+        running: observer::running(&pending, &[]),
+        findings: &findings,
+        fresh_ms: FRESH_AT_REST_MS,
+        workers_fresh_ms: FRESH_AT_REST_MS,
+        ended: &BTreeMap::new(),
+        membership_ended_ms: 0,
+        objects_ended_ms: 0,
+        approved_ms: 0,
+        proven: &BTreeSet::new(),
+        proxies: &BTreeSet::new(),
+        verify: false,
+        started_ms: shared.started_ms,
+        storage: shared.storage.get(&record.name),
+        now,
+    };
+    let mut facts = facts::facts(&sources, &mut Tracker::default());
+    if let Some(timers) = shared.timers.get(&record.name) {
+        timers.apply(&mut facts);
+    }
+    Ok(facts)
+}

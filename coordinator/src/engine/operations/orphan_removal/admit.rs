@@ -1,0 +1,113 @@
+//! Validates a request to remove an orphaned etcd member, and starts the removal.
+
+use crate::engine::observe::Observation;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::refusals::{QUORUM, ensure_none};
+use crate::engine::state::{ClusterRecord, OperationKind, desired};
+use crate::store::{Entry, Transaction};
+use quorate_planner::model::{ActiveOperation, Intent, Member, MemberList, Stray};
+use quorate_planner::safety;
+use quorate_planner::safety::quorum;
+use quorate_proto::v1::{ApplyResponse, Problem, RemovalRequest};
+
+pub struct Proposal {
+    pub entry: Entry<ClusterRecord>,
+    pub updated: ClusterRecord,
+    pub seen: Observation,
+    pub refusals: Vec<Problem>,
+}
+
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: &RemovalRequest,
+) -> Result<ApplyResponse, Problem> {
+    let proposal = consider(admission, request)?;
+    ensure_none(proposal.refusals)?;
+    let kind = OperationKind::MemberRemove;
+    let known = Some(proposal.entry.revision);
+    admission
+        .begin(kind, proposal.updated, known, Transaction::new())
+        .await
+}
+
+pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
+    let entry = admission.idle(&request.cluster)?;
+
+    let mut updated = entry.value.clone();
+    let mut seen = Observation::of(admission.shared, &updated)?;
+    let members = match &seen.facts.etcd.list {
+        MemberList::Known(members) => members,
+        MemberList::Unknown | MemberList::Conflict(_) => return Err(undecided(&updated)),
+    };
+    let member = members.iter().find(|it| it.id == request.member);
+    let member = member.ok_or_else(|| no_member(&updated, request.member))?;
+    updated.active.set(ActiveOperation::OrphanRemoval(Stray {
+        member: member.id,
+        peer_url: member.peer_url.clone(),
+    }));
+    seen.intent = desired::intent(&updated);
+    let refusals = refusals(&updated, &seen.intent, members, member);
+    Ok(Proposal {
+        refusals,
+        entry,
+        updated,
+        seen,
+    })
+}
+
+fn undecided(record: &ClusterRecord) -> Problem {
+    Problem::new(
+        QUORUM,
+        "no etcd member gives a list that a majority agrees on",
+    )
+    .at(record.name.clone())
+    .because("without a majority etcd takes no change of its members")
+    .next(format!(
+        "bring members back: quorate status {}",
+        record.name
+    ))
+}
+
+fn no_member(record: &ClusterRecord, member: u64) -> Problem {
+    Problem::new(
+        "not-found-member",
+        format!("{} has no etcd member {member:x}", record.name),
+    )
+    .next(format!("quorate status {} -o wide lists them", record.name))
+}
+
+fn refusals(
+    record: &ClusterRecord,
+    intent: &Intent,
+    members: &[Member],
+    member: &Member,
+) -> Vec<Problem> {
+    if let Some(node) = intent.by_peer_url(&member.peer_url) {
+        let what = format!("the member {:x} is that of {}", member.id, node.name);
+        return vec![
+            Problem::new("refused-of-node", what)
+                .at(node.name.0.clone())
+                .next(format!("quorate node remove {}", node.name)),
+        ];
+    }
+    let voters = members.iter().filter(|it| !it.learner).count();
+    let healthy = safety::able_others(members, member.id);
+    if member.learner || quorum::can_remove(voters, healthy) {
+        return Vec::new();
+    }
+    let stay = voters.saturating_sub(1);
+    vec![
+        Problem::new(
+            QUORUM,
+            format!(
+                "without it {healthy} of {stay} voters would be healthy; {} are needed",
+                quorum::quorum(stay)
+            ),
+        )
+        .at(member.peer_url.clone())
+        .next(format!(
+            "bring the others up first: quorate status {}",
+            record.name
+        )),
+    ]
+}

@@ -1,0 +1,108 @@
+//! Converts the stages that the planner predicts into the plan that an operator sees.
+
+use crate::engine::observe::Observation;
+use crate::engine::state::{ClusterRecord, desired};
+use quorate_planner::model::{MembershipStep, SideStep};
+use quorate_planner::predict;
+use quorate_planner::predict::Stage;
+use quorate_proto::v1::*;
+
+/// Predicts the stages that lead to the desired state, and the quorum after each membership change.
+pub fn predict(record: &ClusterRecord, seen: &Observation) -> (Vec<PlanStage>, Vec<QuorumEffect>) {
+    let stages = predict::unroll(&seen.facts, &seen.intent, seen.now);
+    let shown = stages.iter().map(|stage| wire_stage(stage, record));
+    (
+        shown.collect(),
+        quorum_effects(seen.facts.voters(), &stages),
+    )
+}
+
+fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {
+    let mut effects = Vec::new();
+    if before > 0 {
+        effects.push(quorum_effect("now".into(), before));
+    }
+    for stage in stages {
+        if let (Some(voters), Some(step)) = (stage.voters, &stage.membership) {
+            let (_, subject) = step.nodes();
+            let word = match step {
+                MembershipStep::Remove { .. } => "is removed",
+                MembershipStep::Recover { .. } => "is the only member",
+                MembershipStep::Found { .. }
+                | MembershipStep::Add { .. }
+                | MembershipStep::Start { .. }
+                | MembershipStep::Promote { .. } => "votes",
+            };
+            effects.push(quorum_effect(format!("{subject} {word}"), voters));
+        }
+    }
+    effects
+}
+
+fn quorum_effect(change: String, voters: usize) -> QuorumEffect {
+    let (quorum, tolerance) = predict::effect(voters);
+    QuorumEffect {
+        change,
+        voters: voters as u32,
+        quorum: quorum as u32,
+        tolerance: tolerance.max(0) as u32,
+    }
+}
+
+pub fn step(node: &str, action: &str, detail: String) -> PlanStep {
+    PlanStep {
+        node: node.to_owned(),
+        action: action.to_owned(),
+        detail,
+        membership_change: false,
+    }
+}
+
+pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
+    let mut steps: Vec<PlanStep> = stage
+        .side
+        .iter()
+        .map(|step| wire_side(step, record))
+        .collect();
+    if let Some(step) = &stage.membership {
+        let (on, subject) = step.nodes();
+        let through = if on == subject {
+            String::new()
+        } else {
+            format!(" through {on}")
+        };
+        steps.push(PlanStep {
+            node: subject.0.clone(),
+            action: step.kind().properties().action.to_owned(),
+            detail: format!("{}{through}", step.kind().properties().description),
+            membership_change: !matches!(step, MembershipStep::Start { .. }),
+        });
+    }
+    PlanStage { steps }
+}
+
+fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
+    let (_, subject) = step.nodes();
+    let what = step.kind().properties().description;
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most steps have no details")]
+    let detail = match step {
+        SideStep::Install {
+            images_only: true, ..
+        } => "importing the image archives that have changed".to_owned(),
+        SideStep::Install { node, .. } => {
+            let node = record.spec.node(&node.0);
+            let packages = node.map(|it| desired::packages(&record.spec, it).join(", "));
+            format!("{what}: {}", packages.unwrap_or_default())
+        }
+        SideStep::ConfigureBalancer { members, .. } if members.is_empty() => {
+            format!("{what}: no member yet")
+        }
+        SideStep::ConfigureBalancer { members: nodes, .. }
+        | SideStep::RestartProxies { nodes, .. } => {
+            let nodes: Vec<&str> = nodes.iter().map(|node| node.0.as_str()).collect();
+            format!("{what}: {}", nodes.join(", "))
+        }
+        _ => what.to_owned(),
+    };
+    self::step(&subject.0, step.kind().properties().action, detail)
+}

@@ -1,0 +1,198 @@
+//! Rotations of a Kubernetes cluster: files, objects and kube-proxy carry the address too.
+
+use super::*;
+use crate::engine::tests::{Cluster, bootstrap, done};
+
+const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
+
+/// Three control planes, two workers and a load balancer, at the first one's address.
+async fn formed() -> Cluster {
+    let world = World::new(&NODES);
+    world.state().kubernetes = true;
+    let mut text = format!(
+        "name: c\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: {OLD}:6443\nloadBalancer: {{mode: managed}}\nnodes:\n"
+    );
+    for n in 1..=5 {
+        let role = if n <= 3 { "control-plane" } else { "worker" };
+        text.push_str(&format!(
+            "  - {{name: n{n}, address: 10.0.0.{n}, roles: [{role}]}}\n"
+        ));
+    }
+    text.push_str(&format!(
+        "  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n"
+    ));
+    bootstrap(world, text).await
+}
+
+/// Every place holds the new address, and no object names the old one.
+fn assert_carried(world: &World) {
+    let state = world.state();
+    let new = format!("{NEW}:6443");
+    let objects = &state.carriers;
+    let held = [
+        &objects.kubeadm_endpoint,
+        &objects.info_endpoint,
+        &objects.proxy_endpoint,
+    ];
+    assert_eq!(held, [&new; 3]);
+    assert!(objects.kubeadm_names.contains(&NEW.to_owned()));
+    assert!(
+        !objects.kubeadm_names.contains(&OLD.to_owned()),
+        "{objects:?}"
+    );
+    for node in ["n1", "n2", "n3", "n4", "n5"] {
+        assert_eq!(state.nodes[node].follows, new, "{node}");
+        assert_eq!(objects.proxies[node], new, "{node}");
+    }
+}
+
+/// Killed after every order in turn, until there is none left.
+#[tokio::test(start_paused = true)]
+async fn a_killed_engine_ends_the_rotation_of_a_kubernetes_cluster() {
+    let mut kill_after = 0;
+    loop {
+        kill_after += 1;
+        let (world, store, engine) = formed().await;
+        let before = world.state().done.len();
+        let pools = pools_changed(&world);
+        let operation = rotate(&engine, 1).await;
+        while world.state().done.len() < before + kill_after
+            && show(&engine).await.rotation.is_some()
+        {
+            tokio::time::sleep(TICK).await;
+        }
+        let over = show(&engine).await.rotation.is_none();
+        let engine = restarted(&world, &store, &engine, &NODES).await;
+        let record = end(&engine, &operation).await;
+        let problem = record.problem;
+        assert_eq!(record.state.word(), "done", "{kill_after}: {problem:?}");
+        assert_at(&world, &show(&engine).await, NEW, OLD);
+        assert_carried(&world);
+        assert_eq!(pools_changed(&world), pools, "killed after {kill_after}");
+        engine.stop();
+        if over {
+            break;
+        }
+    }
+    // Names, proofs, objects, kubeconfigs, kube-proxy, and names and objects again.
+    assert!(kill_after > 3 + 5 + 1 + 5 + 1 + 2, "{kill_after}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_lines_of_before_are_named_while_their_tokens_live() {
+    let (world, _store, engine) = formed().await;
+    let tokens = |ids: &[&str]| {
+        let ids = ids.iter().map(|it| (*it).to_owned()).collect();
+        world.state().carriers.join_tokens = ids;
+    };
+    tokens(&["before", "ending"]);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let plan = engine.plan_rotation(WHO, to_new(0)).await.expect("a plan");
+    let named = |it: &String| it.contains("before, ending");
+    assert!(plan.warnings.iter().any(named), "{plan:?}");
+    let operation = rotate(&engine, 1).await;
+    end(&engine, &operation).await;
+    tokens(&["before", "since"]);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let shown = show(&engine).await;
+    let lines = shown
+        .carriers
+        .iter()
+        .filter(|it| it.place.contains("token"));
+    let lines: Vec<_> = lines
+        .map(|it| (it.place.as_str(), it.state.as_str()))
+        .collect();
+    assert_eq!(lines, [("join lines with the token before", "outside")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_info_that_was_taken_away_is_not_astray() {
+    let (world, _store, engine) = formed().await;
+    let take_away = |objects: &mut ClusterObjects| {
+        objects.info_endpoint.clear();
+        objects.info_signed = false;
+    };
+    take_away(&mut world.state().carriers);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let shown = show(&engine).await.carriers;
+    let odd: Vec<_> = shown.iter().filter(|it| it.state == "stray").collect();
+    assert!(odd.is_empty() && !shown.is_empty(), "{odd:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_tells_of_strays_and_of_nodes_that_say_nothing() {
+    let (world, _store, engine) = formed().await;
+    // Not the old address, though that is the beginning of it.
+    world.state().carriers.info_endpoint = format!("{OLD}0:6443");
+    world.state().nodes.get_mut("n5").expect("n5").alive = false;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let answer = engine.check(WHO, CheckRequest::default()).await;
+    let lines = answer.expect("check").lines.into_iter();
+    let problems: Vec<Problem> = lines.filter_map(|line| line.finding?.problem).collect();
+    for code in ["endpoint-stray", "endpoint-unknown"] {
+        let explained = |it: &&Problem| !it.cause.is_empty() && !it.next.is_empty();
+        let told = problems.iter().find(|it| it.code == code);
+        assert!(told.filter(explained).is_some(), "{code}: {problems:#?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_that_failed_goes_on_when_it_is_asked_for_again() {
+    let (world, _store, engine) = formed().await;
+    rotate(&engine, 600).await;
+    until_stage(&engine, "soak").await;
+    for (refused, word) in [(vec!["set-node-endpoint"], "failed"), (vec![], "done")] {
+        world.state().refused = refused.into_iter().collect();
+        let request = RollBackEndpointRequest {
+            cluster: "c".into(),
+        };
+        let begun = engine.roll_back_endpoint(WHO, request).await;
+        let record = end(&engine, &begun.expect("begun").operation).await;
+        assert_eq!(record.state.word(), word, "{:?}", record.problem);
+    }
+    assert_at(&world, &show(&engine).await, OLD, NEW);
+}
+
+/// The rotation ended before it came to kube-proxy. One of them ended too, and started again with what the objects held by then.
+#[tokio::test(start_paused = true)]
+async fn a_kube_proxy_that_moved_by_itself_is_brought_back() {
+    let (world, _store, engine) = formed().await;
+    world.state().refused.insert("restart-kube-proxy");
+    let operation = rotate(&engine, 600).await;
+    assert_eq!(end(&engine, &operation).await.state.word(), "failed");
+    {
+        let mut state = world.state();
+        state.refused.clear();
+        let made_for = format!("{OLD}:6443");
+        state.carriers.proxies.insert("n4".into(), made_for);
+        state.nodes.get_mut("n4").expect("n4").proxy_strays = true;
+    }
+    let request = RollBackEndpointRequest {
+        cluster: "c".into(),
+    };
+    let begun = engine.roll_back_endpoint(WHO, request).await;
+    done(&engine, &begun.expect("begun").operation).await;
+    assert_at(&world, &show(&engine).await, OLD, NEW);
+    let state = world.state();
+    assert!(!state.nodes["n4"].proxy_strays);
+    assert_eq!(state.carriers.proxies["n5"], "", "it had never moved");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_address_of_kubernetes_own_service_cannot_be_dropped() {
+    let (world, _store, engine) = formed().await;
+    let service = || vec!["10.96.0.1".to_owned()];
+    let names = |add: Vec<String>, drop: Vec<String>| SetNamesRequest {
+        cluster: "c".into(),
+        add,
+        drop,
+    };
+    let refused = engine.set_names(WHO, names(vec![], service())).await;
+    assert_eq!(refused.expect_err("it is kept").code, "refused-name");
+    // It may have been asked for all the same.
+    for request in [names(service(), vec![]), names(vec![], service())] {
+        let begun = engine.set_names(WHO, request).await.expect("begun");
+        done(&engine, &begun.operation).await;
+        assert!(serving(&world, "n2").contains(&service()[0]));
+    }
+}

@@ -1,0 +1,23 @@
+//! The records that the engine stores, and everything that is derived from them without looking at a node.
+
+mod active;
+pub mod artifacts;
+pub mod cache;
+pub mod desired;
+pub mod errors;
+pub mod history;
+pub mod images;
+mod in_effect;
+pub mod kind;
+pub mod load_balancer;
+pub mod node_index;
+pub mod pending_settings;
+pub mod records;
+
+pub use artifacts::ArtifactChoice;
+pub use errors::{stored, unknown_cluster, unknown_operation};
+pub use kind::OperationKind;
+pub use records::{
+    COORDINATOR, ClusterRecord, FindingsRecord, IsolationRecord, OperationRecord, OperationState,
+    OrderRecord, SlotRecord,
+};
