@@ -25,7 +25,7 @@ pub use thread::AgentsThread;
 use crate::artifacts::Artifacts;
 use crate::authority::Authority;
 use crate::backup::Place;
-use crate::engine::api::EngineApi;
+use crate::engine::Engine;
 use crate::sessions::Sessions;
 use crate::store::Store;
 use crate::tenure::Tenure;
@@ -75,7 +75,7 @@ pub struct Parts {
     pub authority: Arc<Authority>,
     pub sessions: Arc<Sessions>,
     pub artifacts: Arc<Artifacts>,
-    pub engine: Arc<dyn EngineApi>,
+    pub engine: Arc<Engine>,
     pub tenure: Arc<Tenure>,
     /// What a backup holds beside the records.
     pub place: Arc<Place>,

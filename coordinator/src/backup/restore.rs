@@ -14,6 +14,7 @@ use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use crate::tenure::{machine, restored_key, superseded_key};
 use quorate_planner::facts::ChangeKind;
+use quorate_planner::model::ActiveOperation;
 use quorate_planner::shutdown::Wanted;
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::path::{Path, PathBuf};
@@ -243,7 +244,7 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
     let mut clusters = Vec::new();
     let mut stopped = Vec::new();
     for (_, cluster) in store.scan::<ClusterRecord>(&Prefix::all(Kind::Cluster))? {
-        let word = cluster.shutdown.as_ref().map(|it| it.wanted);
+        let word = cluster.active.shutdown().map(|it| it.wanted);
         if word == Some(Wanted::Stopped) {
             stopped.push(cluster.name.clone());
         }
@@ -277,7 +278,14 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Forgotten, StoreError> {
 /// As it goes on here, whatever another coordinator has made of it since the backup. What operators had said by that day, and what was to
 /// be cleaned up then, is forgotten: said again it would stop a cluster that has been started since, force a quorum that is there, or
 /// reset a machine that votes by now.
-fn outranking(cluster: ClusterRecord) -> ClusterRecord {
+fn outranking(mut cluster: ClusterRecord) -> ClusterRecord {
+    // Certificates and kubeconfigs on the nodes may be halfway through these.
+    cluster.active.retain(|it| {
+        matches!(
+            it,
+            ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_)
+        )
+    });
     let unsure = cluster.spec.members().filter(|_| !cluster.formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
@@ -290,11 +298,6 @@ fn outranking(cluster: ClusterRecord) -> ClusterRecord {
             ..IsolationRecord::default()
         },
         operation: None,
-        leaving: None,
-        recovery: None,
-        shutdown: None,
-        drill: None,
-        stray: None,
         dirty: Default::default(),
         ..cluster
     }

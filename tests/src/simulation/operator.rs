@@ -9,7 +9,6 @@ use super::interventions::{is_revoked, prepare, replace_if_revoked, restart_as_a
 use super::state::World;
 use super::storage;
 use quorate::engine::Engine;
-use quorate::engine::api::EngineApi;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;

@@ -233,7 +233,7 @@ async fn no_word_of_the_day_of_the_backup_is_obeyed_again() {
     let store = &new.daemon.parts.store;
     let cluster: ClusterRecord = store.read(&Key::cluster("db")).unwrap().unwrap();
     assert_eq!(cluster.founder.as_deref(), Some("n1"));
-    assert!(cluster.shutdown.is_none() && cluster.dirty.is_empty());
+    assert!(cluster.active.shutdown().is_none() && cluster.dirty.is_empty());
     assert_eq!(cluster.operation, None);
     let operation: OperationRecord = store.read(&Key::operation("o1")).unwrap().unwrap();
     assert_eq!(operation.state.word(), "failed");
