@@ -58,8 +58,8 @@ fn observe(process: &Process, sequence: u64, pace: &Pace) -> NodeReport {
     process.world.settle();
     let mut report = process.world.lock().model.report(&process.name, pace);
     report.sequence = sequence;
-    // Without this marker the coordinator takes the load balancer for an unused node, and a shutdown leaves it running.
-    // Reporting it would change the schedules of known seeds.
+    // Reporting this marker would change the schedules of a few known seeds. Without it the coordinator takes the load balancer's
+    // node for unused: it repeats that node's preflight, and does not wait for it when the cluster starts.
     if let Some(marks) = &mut report.marks {
         marks.load_balancer.clear();
     }
