@@ -1,376 +1,224 @@
-//! What orders do to the machines of the world.
+//! Runs an order on a fake agent: it takes its time, meets the injected faults, and is then applied to the model at once.
 
-use super::{Node, World, config, endpoint, etcd, etcd_view};
+use super::{State, World};
 use crate::engine::agents::AgentEvent;
 use crate::sessions::Share;
+use prost::Message;
+use quorate_model::REMOVAL_REFUSED;
+use quorate_proto::problem::{CRASH_LOOP, ORDER_CANCELLED};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long an order takes here.
-const ORDER: Duration = Duration::from_millis(300);
+const ORDER_DURATION: Duration = Duration::from_millis(300);
 
 impl World {
-    /// What a node finds that is checked as a voter.
+    /// The finding of a node that is checked as a voter.
     pub const VOTER: &str = "Voter";
+    /// The last line in the log of a crashing container.
+    pub const LAST_LINE: &str = "Error: unknown flag";
 
-    pub(super) async fn carry_out(self: Arc<Self>, name: String, order: Order) {
-        let hangs = config::receive(&mut self.state(), &name, &order);
-        tokio::time::sleep(ORDER).await;
-        while hangs && !self.state().cancelled.contains(&order.id) {
-            tokio::time::sleep(ORDER).await;
-        }
-        if !self.drill(&name, &order).await {
-            return; // delivered again while it runs
-        }
-        let Some((result, sealed)) = self.effect(&name, &order) else {
-            return; // died
-        };
-        if self.state().nodes.get(&name).is_some_and(|it| it.muted) {
-            return; // told when the order comes again
-        }
-        self.look(name.clone());
-        let events = self.state().events.clone();
-        if let Some(events) = events {
-            let done = OrderDone {
-                result: Some(result),
-                sealed,
-                ..OrderDone::default()
-            };
-            let done = AgentEvent::Done(name, Box::new(done), self.now_ms(), Share::default());
-            let _ = events.send(done).await;
-        }
-    }
-
-    /// What takes its time of a drill, once for each order. Returns whether there is a result now.
-    async fn drill(&self, name: &str, order: &Order) -> bool {
-        let down = match &order.action {
-            Some(Action::TakeDown(it)) => Some(it.seconds),
-            Some(_) | None => None,
-        };
-        if down.is_none() && !matches!(&order.action, Some(Action::Measure(_))) {
-            return true;
-        }
-        let begins = self.state().drills.insert(order.id.clone());
-        if !begins {
-            let state = self.state();
-            let node = state.nodes.get(name);
-            return node.is_some_and(|it| it.results.contains_key(&order.id));
-        }
-        match down {
-            Some(seconds) => self.take_down(name, seconds).await,
-            None => self.measure(name, &order.id).await,
-        }
-        true
-    }
-
-    async fn take_down(&self, name: &str, seconds: u32) {
-        let turn = |down: bool| {
+    pub(super) async fn deliver(self: Arc<Self>, name: String, delivery: Delivery) -> Option<()> {
+        let order = delivery.order?;
+        let action = order.action.as_ref()?;
+        let hangs = {
             let mut state = self.state();
-            let others = state.nodes.values().filter(|it| it.down).count();
-            if let Some(node) = state.nodes.get_mut(name) {
-                node.down = down;
-                let member = [&node.marks.init, &node.marks.prepared];
-                node.etcd_started = !down && member.iter().any(|it| !it.is_empty());
-            }
-            others
+            state.received.push((name.clone(), action.kind().into()));
+            state.nodes.get(&name)?.hangs_at == Some(action.kind())
         };
-        assert_eq!(turn(true), 0, "one at a time");
-        tokio::time::sleep(Duration::from_secs(seconds.into())).await;
-        turn(false);
+        tokio::time::sleep(ORDER_DURATION).await;
+        while hangs && !self.state().cancelled.contains(&order.id) {
+            tokio::time::sleep(ORDER_DURATION).await;
+        }
+        if let Action::TakeDown(_) | Action::Measure(_) = action {
+            if self.state().drills.insert(order.id.clone()) {
+                self.drill(&name, &order.id, action).await;
+            } else {
+                // A second delivery gets no answer while the first one runs.
+                self.state().nodes.get(&name)?.results.get(&order.id)?;
+            }
+        }
+        let done = self.state().run(&name, &order, &delivery.sealed)?;
+        if self.state().nodes.get(&name)?.muted {
+            return None; // The result is sent when the order is delivered again.
+        }
+        self.state().report(&name);
+        let done = AgentEvent::Done(name, Box::new(done), self.now_ms(), Share::default());
+        self.emit(done).await
     }
 
-    /// Speaks of answered writes again and again, until something has gone down and come back.
-    async fn measure(&self, name: &str, order: &str) {
-        if self.state().refused.contains("measure") {
-            return;
-        }
-        let count = || {
-            let state = self.state();
-            state.done.iter().filter(|it| it.1 == "take-down").count()
-        };
-        let before = count();
-        while count() == before {
-            let events = self.state().events.clone();
-            let progress = OrderProgress {
-                id: order.to_owned(),
-                ..OrderProgress::default()
+    async fn emit(&self, event: AgentEvent) -> Option<()> {
+        let events = self.state().events.clone()?;
+        events.send(event).await.ok()
+    }
+
+    /// Takes the time of a drill. A measurement reports progress until a node has gone down and come back.
+    async fn drill(&self, name: &str, id: &str, action: &Action) {
+        let is_any_down = || self.state().nodes.values().any(|it| it.down);
+        if let Action::TakeDown(order) = action {
+            let set_down = |down: bool| {
+                if let Some(node) = self.state().nodes.get_mut(name) {
+                    node.down = down;
+                    node.run_part(order.part(), !down, self.now_ms());
+                }
             };
-            let progress = AgentEvent::Progress(name.to_owned(), progress);
-            if let Some(events) = events {
-                let _ = events.send(progress).await;
+            assert!(!is_any_down(), "two nodes are taken down at once");
+            set_down(true);
+            tokio::time::sleep(Duration::from_secs(order.seconds.into())).await;
+            set_down(false);
+        } else if !self.state().refused.contains("measure") {
+            let count = || (self.state().done.iter().filter(|it| it.1 == "take-down")).count();
+            let before = count();
+            while count() == before {
+                let progress = OrderProgress {
+                    id: id.to_owned(),
+                    ..OrderProgress::default()
+                };
+                self.emit(AgentEvent::Progress(name.into(), progress)).await;
+                let is_early = !is_any_down();
+                self.state().measured_before_down |= is_early;
+                tokio::time::sleep(Duration::from_secs(2)).await;
             }
-            let anybody_down = self.state().nodes.values().any(|it| it.down);
-            self.state().measured_before_down |= !anybody_down;
-            tokio::time::sleep(Duration::from_secs(2)).await;
         }
     }
+}
 
-    fn effect(&self, name: &str, order: &Order) -> Option<(OrderResult, Vec<u8>)> {
-        let action = order.action.clone()?;
-        let now = self.now_ms();
-        let now_unix = i64::try_from(now / 1_000).unwrap_or_default();
-        let mut state = self.state();
-        let node = state.nodes.get_mut(name)?;
-        if node.dies_at == Some(action.kind()) {
-            (node.alive, node.dies_at) = (false, None);
+impl State {
+    /// Returns `None` if the node is dead. An order that was applied before gets its recorded result.
+    fn run(&mut self, name: &str, order: &Order, sealed: &[u8]) -> Option<OrderDone> {
+        let action = order.action.as_ref()?;
+        let node = self.nodes.get_mut(name)?;
+        if node.dies_at.take_if(|it| *it == action.kind()).is_some() {
+            node.alive = false;
         }
         if !node.alive {
             return None;
         }
-        if let Some(known) = node.results.get(&order.id) {
-            return Some((known.clone(), Vec::new()));
+        if let Some(config) = &order.node {
+            node.set_address(&config.address);
         }
-        let mut result = OrderResult {
+        let recorded = node.results.get(&order.id).cloned();
+        let (result, exported) = match recorded.or_else(|| self.inject(name, order, action)) {
+            Some(result) => (result, None),
+            None => self.apply(name, order, action, JoinMaterial::decode(sealed).ok()),
+        };
+        Some(OrderDone {
+            result: Some(result),
+            sealed: exported.unwrap_or_default().encode_to_vec(),
+            ..OrderDone::default()
+        })
+    }
+
+    /// The result of an order that does not reach the model: one that meets a fault, or a port check.
+    fn inject(&mut self, name: &str, order: &Order, action: &Action) -> Option<OrderResult> {
+        let result = |status: OrderStatus, problem, findings| OrderResult {
             id: order.id.clone(),
-            status: OrderStatus::Succeeded as i32,
+            status: status.into(),
+            problem,
+            findings,
             ..OrderResult::default()
         };
-        let refuses = node.refuses;
-        let mut sealed = Vec::new();
-        if matches!(action, Action::ExportJoinMaterial(_)) {
-            sealed.push(1);
+        let findings = findings(self.nodes.get_mut(name)?, action);
+        if !findings.is_empty() || matches!(action, Action::TryPorts(_)) {
+            return Some(result(OrderStatus::Succeeded, None, findings));
         }
-        let looks = matches!(action, Action::Preflight(_) | Action::TryPorts(_));
-        if looks && node.peer_away > 0 {
-            node.peer_away -= 1;
-            let mut peer = "n9";
-            if let Action::TryPorts(asked) = &action {
-                peer = &asked.ports.first()?.node;
-            }
-            let what = format!("{peer} is not reachable");
+        let (node, kind) = (self.nodes.get(name)?, action.kind());
+        let config = match matches!(action, Action::JoinWorker(_)) {
+            true => self.kubernetes.config.clone(),
+            false => order.cluster.as_ref()?.kubeadm_documents.concat(),
+        };
+        let (status, problem) =
+            if let (Action::CheckStorage(_), Some(why)) = (action, &self.storage) {
+                (OrderStatus::Failed, Problem::new("storage-unhealthy", why))
+            } else if self.refused.contains(kind) || node.refuses == Some(kind) {
+                (OrderStatus::Refused, Problem::new("refused-here", kind))
+            } else if self.cancelled.contains(&order.id) {
+                (
+                    OrderStatus::Failed,
+                    Problem::new(ORDER_CANCELLED, "cancelled"),
+                )
+            } else if node.crashes_at == Some(kind) && config.contains("broken") {
+                let problem = Problem::new(CRASH_LOOP, "a container keeps crashing");
+                (OrderStatus::Failed, problem.because(World::LAST_LINE))
+            } else {
+                return None;
+            };
+        Some(result(status, Some(problem), Vec::new()))
+    }
+
+    /// Applies the order to the model and records it. Panics if the order endangers the cluster.
+    fn apply(
+        &mut self,
+        name: &str,
+        order: &Order,
+        action: &Action,
+        material: Option<JoinMaterial>,
+    ) -> (OrderResult, Option<JoinMaterial>) {
+        if let Action::RecoverMember(it) = action
+            && self.recovered.insert(it.recovery.clone())
+        {
+            let mut others = self.nodes.values().filter(|node| node.name != name);
+            let runs = others.any(|node| node.alive && node.etcd.runs());
+            assert!(!runs, "another member runs during a recovery");
+            let snapshot = Some(it.snapshot.clone()).filter(|id| !id.is_empty());
+            self.restored.extend(snapshot);
+        }
+        let (mut result, exported) = self.execute(name, order, material);
+        if let Some(problem) = &result.problem {
+            assert_ne!(problem.code, REMOVAL_REFUSED, "{problem}");
+        }
+        if let Action::AddMember(_) = action {
+            self.added_ms = self.now_ms;
+        } else if let Action::Check(Check { voter: true }) = action {
             result.findings.push(Finding {
-                name: format!("Reach-{peer}-2379"),
-                severity: Severity::Fatal as i32,
-                problem: Some(Problem::new("peer-unreachable", what)),
-            });
-        }
-        if node.unfit && matches!(action, Action::Preflight(_)) {
-            result.findings.push(Finding {
-                name: "Port-2380".to_owned(),
-                severity: Severity::Fatal as i32,
-                problem: Some(Problem::new("port-in-use", "port 2380 is in use")),
-            });
-        }
-        if let Action::Preflight(preflight) = &action {
-            node.told_ahead_ms = preflight.clock_ahead_ms;
-            result.findings.extend(preflight.told.iter().cloned());
-        }
-        if !result.findings.is_empty() || matches!(action, Action::TryPorts(_)) {
-            return Some((result, sealed));
-        }
-        if let (Action::CheckStorage(_), Some(why)) = (&action, &state.storage) {
-            result.status = OrderStatus::Failed as i32;
-            result.problem = Some(Problem::new("storage-unhealthy", why));
-            return Some((result, sealed));
-        }
-        if state.refused.contains(action.kind()) || refuses == Some(action.kind()) {
-            result.status = OrderStatus::Refused as i32;
-            result.problem = Some(Problem::new("refused-here", action.kind()));
-            return Some((result, sealed));
-        }
-        if let Err(problem) = config::apply(&mut state, name, &action, order) {
-            result.status = OrderStatus::Failed as i32;
-            result.problem = Some(problem);
-            return Some((result, sealed));
-        }
-        let lost = state.lost;
-        let node = state.nodes.get_mut(name)?;
-        if let Action::TakeSnapshot(a) = &action {
-            result.snapshot = Some(SnapshotInfo {
-                id: a.snapshot.clone(),
-                ..SnapshotInfo::default()
-            });
-        }
-        if let Action::Check(Check { voter: true }) = &action {
-            result.findings.push(Finding {
-                name: Self::VOTER.to_owned(),
+                name: World::VOTER.to_owned(),
                 ..Finding::default()
             });
-        }
-        if let Action::Measure(_) = &action {
+        } else if let Action::Measure(_) = action {
             result.measured = Some(Measured {
                 writes: 100,
-                lost,
+                lost: self.lost,
                 ..Measured::default()
             });
         }
-        on_node(node, &action, order);
-        on_certificate(node, &action, order);
-        if matches!(
-            action,
-            Action::PrepareMember(_) | Action::CreateAuthority(_) | Action::RenewCertificates(_)
-        ) {
-            node.issued_unix = now_unix;
-        }
-        if let Action::TaintNode(TaintNode { name, .. }) | Action::UntaintNode(UntaintNode { name }) =
-            &action
-            && let Some(node) = state.nodes.get_mut(name)
-        {
-            node.tainted = matches!(action, Action::TaintNode(_));
-        }
-        if state.kubernetes {
-            endpoint::change(&mut state, name, &action, order);
-        }
-        if let Action::DeleteNode(DeleteNode { name, .. }) = &action {
-            state.objects.retain(|object| &object.name != name);
-        }
-        if let Err(problem) = etcd::change(&mut state, name, &action, order) {
-            result.status = OrderStatus::Failed as i32;
-            result.problem = Some(problem);
-        }
-        if let Action::AddMember(_) = &action {
-            result.member_id = state.members.last().map_or(0, |it| it.id);
-            state.added_ms = now;
-        }
-        // New certificates are seen to be of use, where they can be.
-        if let Action::RenewCertificates(it) = &action
-            && !it.without_quorum
-            && !etcd_view(&state, name, now).is_some_and(|view| view.linearizable)
-        {
-            result.status = OrderStatus::Failed as i32;
-            result.problem = Some(Problem::new("etcd-no-leader", "there is no quorum"));
-        }
-        let unsettled = |m: &&EtcdMember| m.learner || m.name.is_empty();
-        let in_flight = state.members.iter().filter(unsettled).count();
-        state.worst_in_flight = state.worst_in_flight.max(in_flight);
-        state.done.push((name.to_owned(), action.kind().to_owned()));
-        if let Some(node) = state.nodes.get_mut(name) {
+        let joining = (self.members().iter()).filter(|it| it.learner || it.name.is_empty());
+        self.worst_in_flight = self.worst_in_flight.max(joining.count());
+        self.done.push((name.to_owned(), action.kind().to_owned()));
+        if let Some(node) = self.nodes.get_mut(name) {
             node.results.insert(order.id.clone(), result.clone());
         }
-        Some((result, sealed))
+        (result, exported)
     }
 }
 
-/// As an agent makes its first certificate, and as it changes it.
-fn on_certificate(node: &mut Node, action: &Action, order: &Order) {
-    let own = order
-        .node
-        .iter()
-        .flat_map(|it| [it.name.clone(), it.address.clone()]);
-    if let Action::CreateAuthority(_) | Action::PrepareMember(_) = action {
-        let cluster = order.cluster.clone().unwrap_or_default();
-        let endpoint = cluster.endpoint.map(|it| it.host);
-        node.serving = own.chain(endpoint).chain(cluster.extra_names).collect();
-    } else if let Action::SetServingNames(a) = action {
-        // Agents keep the address of Kubernetes' own service.
-        node.serving
-            .retain(|name| !a.drop.contains(name) || name == "10.96.0.1");
-        node.serving.extend(own.chain(a.names.iter().cloned()));
+/// What a preflight or a port check finds on this node.
+fn findings(agent: &mut super::Agent, action: &Action) -> Vec<Finding> {
+    let fatal = |name: &str, code, what: &str| Finding {
+        name: name.to_owned(),
+        severity: Severity::Fatal.into(),
+        problem: Some(Problem::new(code, what)),
+    };
+    let mut findings = Vec::new();
+    if matches!(action, Action::Preflight(_) | Action::TryPorts(_)) && agent.peer_away > 0 {
+        agent.peer_away -= 1;
+        let peer = if let Action::TryPorts(it) = action {
+            &it.ports[0].node
+        } else {
+            "n9"
+        };
+        let (name, what) = (
+            format!("Reach-{peer}-2379"),
+            format!("{peer} is not reachable"),
+        );
+        findings.push(fatal(&name, "peer-unreachable", &what));
     }
-}
-
-fn on_node(node: &mut Node, action: &Action, order: &Order) {
-    let cluster_id = order.cluster.as_ref().map(|c| c.id.clone());
-    let cluster_id = cluster_id.unwrap_or_default();
-    let marks = &mut node.marks;
-    match action {
-        Action::Preflight(a) => marks.preflight = a.digest.clone(),
-        Action::Install(a) => {
-            marks.images.clone_from(&a.images_digest);
-            if !a.images_only {
-                marks.install.clone_from(&a.digest);
-            }
+    if let Action::Preflight(preflight) = action {
+        agent.told_ahead_ms = preflight.clock_ahead_ms;
+        if agent.unfit {
+            findings.push(fatal("Port-2380", "port-in-use", "port 2380 is in use"));
         }
-        Action::CreateAuthority(a) => {
-            (marks.cluster_id, marks.authority) = (cluster_id, a.digest.clone());
-        }
-        Action::PrepareMember(a) => {
-            (marks.cluster_id, marks.prepared) = (cluster_id, a.digest.clone());
-        }
-        Action::FinishMember(a) => marks.finished = a.digest.clone(),
-        Action::Init(a) => {
-            marks.init = a.digest.clone();
-            node.etcd_started = true;
-        }
-        Action::StartMember(_) => node.etcd_started = true,
-        Action::StopServing(_) => node.etcd_started = false,
-        Action::StopNode(_) => power(node, &cluster_id, false),
-        Action::StartNode(_) => power(node, "", true),
-        Action::JoinWorker(a) => {
-            (marks.cluster_id, marks.worker) = (cluster_id, a.digest.clone());
-        }
-        Action::ApplyManifests(a) => marks.manifests.clone_from(&a.digest),
-        Action::ConfigureNode(a) => {
-            let named = a
-                .target
-                .iter()
-                .map(|it| (it.name.clone(), a.digest.clone()));
-            marks.configured_nodes.extend(named);
-        }
-        Action::DeleteNode(a) => drop(marks.configured_nodes.remove(&a.name)),
-        Action::RecoverMember(_) => node.etcd_started = true,
-        Action::Reset(a) => {
-            if a.load_balancer {
-                node.balancer = None;
-                marks.load_balancer.clear();
-            }
-            node.etcd_started = false;
-            node.marks = Marks {
-                preflight: marks.preflight.clone(),
-                install: marks.install.clone(),
-                load_balancer: marks.load_balancer.clone(),
-                ..Marks::default()
-            };
-        }
-        Action::ConfigureLoadBalancer(a) => {
-            marks.load_balancer.clone_from(&a.digest);
-            node.balancer = Some(balancer(a));
-        }
-        Action::ExportJoinMaterial(_)
-        | Action::AddMember(_)
-        | Action::PromoteMember(_)
-        | Action::RemoveMember(_)
-        | Action::SignClient(_)
-        | Action::Check(_)
-        | Action::SetServingNames(_)
-        | Action::ProbeEndpoint(_)
-        | Action::SetClusterEndpoint(_)
-        | Action::SetNodeEndpoint(_)
-        | Action::RestartKubeProxy(_)
-        | Action::RenewCertificates(_)
-        | Action::DrainNode(_)
-        | Action::HandOver(_)
-        | Action::TakeSnapshot(_)
-        | Action::SendSnapshot(_)
-        | Action::TaintNode(_)
-        | Action::UntaintNode(_)
-        | Action::CheckStorage(_)
-        | Action::TakeDown(_)
-        | Action::Measure(_)
-        | Action::ReplacePod(_)
-        | Action::TryPorts(_)
-        | Action::UploadConfig(_)
-        | Action::ApproveServing(_) => {}
+        findings.extend(preflight.told.iter().cloned());
     }
-}
-
-/// As the agent: the mark last, which says whose services are kept down.
-fn power(node: &mut Node, stopped: &str, on: bool) {
-    if !node.marks.init.is_empty() || !node.marks.prepared.is_empty() {
-        node.etcd_started = on;
-    }
-    if let Some(balancer) = &mut node.balancer {
-        balancer.running = on;
-    }
-    node.marks.stopped = stopped.to_owned();
-}
-
-fn balancer(action: &ConfigureLoadBalancer) -> LoadBalancerView {
-    let backends = action.frontends.iter().flat_map(|frontend| {
-        frontend.backends.iter().map(|backend| BackendState {
-            frontend: frontend.name.clone(),
-            name: backend.name.clone(),
-            up: true,
-            detail: String::new(),
-        })
-    });
-    LoadBalancerView {
-        running: true,
-        digest: action.digest.clone(),
-        backends: backends.collect(),
-        problem: None,
-        frontends: Vec::new(),
-    }
+    findings
 }
