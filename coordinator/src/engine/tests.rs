@@ -164,7 +164,7 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    let ghost = || world.state().members.iter().any(|m| m.learner);
+    let ghost = || world.state().members().iter().any(|m| m.learner);
     let tick = || tokio::time::sleep(Duration::from_millis(50));
     while !ghost() || world.state().nodes["n2"].alive {
         tick().await;
@@ -187,7 +187,8 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
     {
         let mut state = world.state();
         let node = state.nodes.get_mut("n2").expect("n2");
-        (node.alive, node.etcd_started) = (true, false);
+        node.alive = true;
+        node.etcd.stop();
     }
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3"]);

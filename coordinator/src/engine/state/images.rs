@@ -280,7 +280,6 @@ mod tests {
             }
         }
         let world = World::new(&["n1", "n2"]);
-        world.state().kubernetes = true;
         let (sender, events) = tokio::sync::mpsc::channel(1_024);
         world.state().events = Some(sender);
         let (archive, clock) = (Arc::new(Archive(Mutex::new("old"))), world.clone());

@@ -79,7 +79,7 @@ async fn a_cluster_is_torn_down_and_formed_anew_of_the_same_machines() {
         );
         let mut state = world.state();
         state.done.clear();
-        state.members.clear();
+        state.clusters.clear();
     }
 }
 
@@ -105,7 +105,7 @@ async fn machines_that_are_kept_go_on() {
     assert_eq!(refused.expect_err("refused").code, "not-found-cluster");
     forgotten(&engine, false).await;
     assert_eq!(resets(&world), Vec::<String>::new());
-    assert!(world.state().nodes["n1"].etcd_started);
+    assert!(world.state().nodes["n1"].etcd.runs());
 }
 
 /// A machine that cannot be reset ends the operation; nothing else is taken until it is asked again, or asked to leave it alone.

@@ -1,6 +1,7 @@
 //! A component that crashes in a loop ends the operation, a cancel ends the wait for it, and a corrected file then goes through.
 
 use super::*;
+use quorate_model::kubernetes::StaticPod;
 use quorate_proto::v1::CancelOperationRequest;
 
 const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "w1"];
@@ -27,7 +28,6 @@ fn kubernetes(members: usize, worker: bool, setting: &str) -> PlanRequest {
 
 fn new_world() -> (Arc<World>, Arc<Engine>) {
     let world = World::new(&ALL);
-    world.state().kubernetes = true;
     let engine = start(&world, &Arc::new(Store::in_memory()));
     (world, engine)
 }
@@ -78,10 +78,13 @@ async fn a_crash_loop_ends_the_operation_and_the_corrected_file_goes_through() {
         ends(&engine, &operation, "done").await;
         assert_eq!(voters(&world), ALL[..4]);
         let state = world.state();
-        assert!(state.config_maps.contains("fixed"), "{name} {kind}");
-        assert!(state.nodes[name].config.contains("fixed"), "{name} {kind}");
+        assert!(state.kubernetes.config.contains("fixed"), "{name} {kind}");
+        let kubelet = state.nodes[name].kubeadm.kubelet.as_ref().expect("kubelet");
+        assert!(kubelet.config.contains("fixed"), "{name} {kind}");
         if running == 0 {
-            let etcds = ALL[..4].iter().map(|it| &state.nodes[*it].etcd_config);
+            let etcds = ALL[..4]
+                .iter()
+                .map(|it| &state.nodes[*it].kubeadm.static_pods[&StaticPod::Etcd].config);
             assert!(etcds.skip(1).all(|it| it.contains("fixed")), "{kind}");
         }
         let resets = state.done.iter().filter(|it| it.1 == "reset");

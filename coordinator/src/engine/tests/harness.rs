@@ -121,7 +121,7 @@ pub async fn end(engine: &Engine, operation: &str) -> OperationRecord {
 /// Sorted: who joins first depends on who is ready first.
 pub fn voters(world: &World) -> Vec<String> {
     let state = world.state();
-    let voters = state.members.iter().filter(|m| !m.learner);
+    let voters = state.members().iter().filter(|m| !m.learner);
     let mut names: Vec<String> = voters.map(|m| m.name.clone()).collect();
     names.sort();
     names

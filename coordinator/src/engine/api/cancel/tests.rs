@@ -95,7 +95,7 @@ async fn a_join_that_holds_the_slot_is_finished_and_nobody_follows() {
     assert!(!held(), "it ended before the join did");
     assert_eq!(voters(&world).len(), 3);
     tokio::time::sleep(QUIET).await;
-    assert_eq!(world.state().members.len(), 3, "another one was added");
+    assert_eq!(world.state().members().len(), 3, "another one was added");
 }
 
 /// Whenever the word comes.

@@ -36,7 +36,6 @@ async fn a_dead_member_does_not_look_healthy_for_long() {
 #[tokio::test(start_paused = true)]
 async fn a_cluster_is_degraded_while_a_component_is_down() {
     let world = World::new(&["n1", "n2", "n3"]);
-    world.state().kubernetes = true;
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let file = file(3, false)
         .replace(

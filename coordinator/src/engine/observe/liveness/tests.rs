@@ -20,7 +20,6 @@ const TICK: Duration = Duration::from_millis(100);
 /// Three control planes and two workers.
 async fn formed(policy: &str) -> Cluster {
     let world = World::new(&NODES);
-    world.state().kubernetes = true;
 
     bootstrap(world, file(policy)).await
 }
@@ -42,9 +41,18 @@ fn live(world: &World, node: &str, alive: bool) {
     world.state().nodes.get_mut(node).expect("node").alive = alive;
 }
 
+fn set_terminating(world: &World, node: &str, pods: u32) {
+    let objects = &mut world.state().kubernetes.nodes;
+    objects.get_mut(node).expect("node").terminating = pods;
+}
+
 fn tainted(world: &World) -> Vec<String> {
     let state = world.state();
-    let tainted = state.nodes.iter().filter(|(_, node)| node.tainted);
+    let tainted = state
+        .kubernetes
+        .nodes
+        .iter()
+        .filter(|(_, node)| node.tainted);
     tainted.map(|(name, _)| name.clone()).collect()
 }
 
@@ -104,7 +112,7 @@ async fn a_dead_node_is_taken_out_and_put_back_when_it_is_clean() {
         // A coordinator that starts anew has not forgotten.
         engine.shared.stop();
         let engine = start(&world, &store);
-        world.state().nodes.get_mut(node).expect("node").terminating = 1;
+        set_terminating(&world, node, 1);
         live(&world, node, true);
         assert_eq!(
             until(|| tainted(&world).is_empty()).await,
@@ -114,7 +122,7 @@ async fn a_dead_node_is_taken_out_and_put_back_when_it_is_clean() {
         let shown = status(&engine).await;
         let waits = shown.waiting_on.join("\n");
         assert!(waits.contains("1 pods of before"), "{waits}");
-        world.state().nodes.get_mut(node).expect("node").terminating = 0;
+        set_terminating(&world, node, 0);
         assert!(
             until(|| tainted(&world).is_empty()).await.is_some(),
             "{node} is back"
@@ -275,7 +283,6 @@ async fn a_removal_that_fails_is_not_begun_again_at_once() {
 #[tokio::test(start_paused = true)]
 async fn silence_is_looked_for_without_a_round() {
     let world = World::new(&NODES);
-    world.state().kubernetes = true;
     let rounds = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&rounds);
     let decide: Decide = Arc::new(move |facts, intent, now| {

@@ -3,12 +3,12 @@
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
 use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, status, voters};
+use quorate_model::etcd::Member;
+use quorate_model::kubernetes::NodeObject;
 use quorate_planner::membership::orphans::AFTER_MS;
 use quorate_planner::model::ChangeKind;
 use quorate_proto::limits::REPORT_AT_REST_MS;
-use quorate_proto::v1::{
-    CheckRequest, EtcdMember, KubeNode, OperationInfo, Problem, RemovalRequest,
-};
+use quorate_proto::v1::{CheckRequest, KubeNode, OperationInfo, Problem, RemovalRequest};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -28,7 +28,6 @@ fn late() -> Duration {
 
 async fn formed(distribution: &str, role: &str) -> Cluster {
     let world = World::new(&["n1", "n2", "n3"]);
-    world.state().kubernetes = distribution.starts_with("kubeadm");
     let mut text = format!("name: c\ndistribution: {distribution}\nnodes:\n");
     for n in 1..=3 {
         text += &format!("  - {{name: n{n}, address: 10.0.0.{n}, roles: [{role}]}}\n");
@@ -37,17 +36,17 @@ async fn formed(distribution: &str, role: &str) -> Cluster {
 }
 
 fn add(world: &World, name: &str, learner: bool) {
-    world.state().members.push(EtcdMember {
+    world.state().clusters[0].members.push(Member {
         id: STRAY,
         name: name.to_owned(),
-        peer_urls: vec![URL.to_owned()],
+        peer_url: URL.to_owned(),
         learner,
-        ..EtcdMember::default()
+        ..Member::default()
     });
 }
 
 fn listed(world: &World) -> bool {
-    world.state().members.iter().any(|it| it.id == STRAY)
+    world.state().members().iter().any(|it| it.id == STRAY)
 }
 
 async fn orphans(engine: &Engine) -> Vec<Problem> {
@@ -178,7 +177,8 @@ async fn what_is_no_orphan_or_is_needed_is_refused() {
         member,
         ..removal()
     };
-    assert_eq!(refused(member(1)).await, "refused-of-node");
+    let of_n1 = world.state().members()[0].id;
+    assert_eq!(refused(member(of_n1)).await, "refused-of-node");
     assert_eq!(refused(member(0x98)).await, "not-found-member");
     // Of the three that would stay one does not answer: two do, which is enough; then one.
     let off = |node: &str| world.state().nodes.get_mut(node).expect("node").alive = false;
@@ -198,11 +198,18 @@ async fn a_node_object_goes_by_itself_if_no_kubelet_ever_wrote_it() {
         ready,
         ..KubeNode::default()
     };
-    world.state().objects = vec![
+    for node in [
         object("blank", "", false),
         object("silent", "v1.33.13", false),
         object("joined", "v1.33.13", true),
-    ];
+    ] {
+        let object = NodeObject {
+            node,
+            ..NodeObject::default()
+        };
+        let objects = &mut world.state().kubernetes.nodes;
+        objects.insert(object.node.name.clone(), object);
+    }
     tokio::time::sleep(Duration::from_millis(AFTER_MS / 2)).await;
     let next = |shown: &[Problem], name: &str| {
         let of_it = shown.iter().find(|it| it.r#where == name);
@@ -213,9 +220,7 @@ async fn a_node_object_goes_by_itself_if_no_kubelet_ever_wrote_it() {
     assert!(next(&shown, "silent").contains("kubectl delete node silent"));
     assert!(next(&shown, "joined").contains("kubectl drain joined"));
     tokio::time::sleep(late()).await;
-    let left: Vec<String> = (world.state().objects.iter())
-        .map(|it| it.name.clone())
-        .collect();
-    assert_eq!(left, ["silent", "joined"]);
+    let left: Vec<String> = world.state().kubernetes.nodes.keys().cloned().collect();
+    assert_eq!(left, ["joined", "n1", "n2", "n3", "silent"]);
     assert_eq!(orphans(&engine).await.len(), 2);
 }

@@ -208,7 +208,7 @@ async fn a_worse_copy_is_refused() {
         ["refused-better-copy"]
     );
     // One that does not tell may hold more, too.
-    edit_node(&world, "n4", |it| it.etcd_started = false);
+    edit_node(&world, "n4", |it| it.etcd.stop());
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(
         refused(&engine, request("n5", &gone)).await,
@@ -229,7 +229,7 @@ async fn a_worse_copy_is_refused() {
 async fn a_machine_named_as_lost_is_not_waited_for_once_it_falls_silent() {
     let (world, _store, engine) = formed(&THREE).await;
     if let Some(node) = world.state().nodes.get_mut("n2") {
-        node.etcd_started = false;
+        node.etcd.stop();
         node.dies_at = Some("stop-serving");
     }
     power_off(&world, &["n3"]).await;

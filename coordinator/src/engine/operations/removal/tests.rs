@@ -150,7 +150,7 @@ async fn connections_have_time_to_end_before_it_stops() {
     begin(&engine, removal("n3")).await;
     until("out of the pool", || !in_pool(&world, "n3")).await;
     let out = world.now_ms();
-    until("stopped", || !world.state().nodes["n3"].etcd_started).await;
+    until("stopped", || !world.state().nodes["n3"].etcd.runs()).await;
     let given = world.now_ms() - out;
     let least = quorate_planner::leaving::CONNECTIONS_END_MS;
     assert!(given >= least, "{given} ms");

@@ -45,7 +45,7 @@ fn orders(world: &World, kind: &str) -> Vec<String> {
 fn runs(world: &World) -> Vec<String> {
     let state = world.state();
     let runs = state.nodes.iter().filter(|(_, it)| {
-        it.etcd_started
+        it.etcd.runs()
             || it
                 .balancer
                 .as_ref()

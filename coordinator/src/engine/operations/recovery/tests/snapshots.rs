@@ -62,7 +62,7 @@ async fn a_snapshot_is_used_where_it_can_be_reached() {
     lies_on(&world, "n2", "S1");
     for node in THREE {
         let mut state = world.state();
-        state.nodes.get_mut(node).expect("node").etcd_started = false;
+        state.nodes.get_mut(node).expect("node").etcd.stop();
     }
     power_off(&world, &["n1"]).await;
     let away = refused(&engine, back_to("S1", "", &[])).await;
@@ -82,7 +82,7 @@ async fn a_node_that_was_only_prepared_is_not_chosen_for_a_snapshot() {
         lies_on(&world, node, id);
     }
     if let Some(node) = world.state().nodes.get_mut("n2") {
-        node.etcd_started = false;
+        node.etcd.stop();
         node.marks.finished.clear();
     }
     tokio::time::sleep(NOTICED).await;

@@ -26,7 +26,6 @@ async fn applied(engine: &Engine, members: &[&str], addon: &str) {
 
 async fn formed() -> (Arc<World>, Arc<Engine>) {
     let world = World::new(&ALL);
-    world.state().kubernetes = true;
     let engine = start(&world, &Arc::new(Store::in_memory()));
     applied(&engine, &THREE, "first").await;
     (world, engine)

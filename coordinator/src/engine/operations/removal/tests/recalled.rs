@@ -9,7 +9,7 @@ const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
 async fn it_is_started_again_and_the_dead_one_can_go_first() {
     for has_failed in [false, true] {
         let (world, _store, engine) = formed(&FOUR).await;
-        let runs = || world.state().nodes["n4"].etcd_started;
+        let runs = || world.state().nodes["n4"].etcd.runs();
         world.state().refused.insert("remove-member");
         let operation = begin(&engine, removal("n4")).await;
         until("n4 to be stopped", || !runs()).await;

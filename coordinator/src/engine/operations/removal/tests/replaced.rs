@@ -31,7 +31,7 @@ async fn the_founder_is_replaced_by_a_machine_of_the_same_name() {
         assert_eq!(state.revoked.len(), usize::from(!enrolled_before));
         let count = |kind: &str| state.done.iter().filter(|it| it.1 == kind).count();
         assert_eq!((count("init"), count("create-authority")), (1, 1));
-        assert_eq!(state.members.iter().map(|m| m.id).min(), Some(2));
+        assert_eq!(state.members()[2].name, "n1", "it is the newest member");
         drop(state);
         engine.stop();
     }
@@ -57,7 +57,7 @@ async fn a_machine_that_comes_back_as_it_was_is_reset_before_it_joins() {
     until("revoked", || world.state().revoked == ["n2"]).await;
     let before = world.state().done.len();
     as_it_was.identity = "new".to_owned();
-    as_it_was.etcd_started = false;
+    as_it_was.etcd.stop();
     world.state().nodes.insert("n2".to_owned(), as_it_was);
     done(&engine, &operation).await;
     assert_eq!(voters(&world), THREE);
@@ -147,7 +147,6 @@ async fn a_replacement_that_failed_half_way_goes_on_by_the_same_command() {
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_was_unfit_is_replaced() {
     let world = World::new(&["n1", "n2", "n3"]);
-    world.state().kubernetes = true;
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let node = |name: &str, role: &str| {
         let number = &name[1..];

@@ -21,7 +21,6 @@ fn cluster_file(members: &[&str], kubernetes: &str) -> String {
 
 async fn formed() -> (Arc<World>, Arc<Engine>) {
     let world = World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]);
-    world.state().kubernetes = true;
     let engine = start(&world, &Arc::new(Store::in_memory()));
     assert!(applied(&engine, cluster_file(&THREE, "")).await.is_empty());
     (world, engine)

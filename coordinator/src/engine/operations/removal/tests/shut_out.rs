@@ -7,7 +7,8 @@ use crate::engine::tests::done;
 async fn a_machine_that_needed_no_reset_is_not_waited_for_afterwards() {
     let (world, store, engine) = formed(&THREE).await;
     if let Some(node) = world.state().nodes.get_mut("n3") {
-        (node.marks, node.etcd_started) = (Marks::default(), false);
+        node.wipe();
+        node.etcd.stop();
     }
     tokio::time::sleep(Duration::from_secs(60)).await;
     world.state().refused.insert("revoke");

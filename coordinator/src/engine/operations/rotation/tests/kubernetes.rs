@@ -8,7 +8,6 @@ const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
 /// Three control planes, two workers and a load balancer, at the first one's address.
 async fn formed() -> Cluster {
     let world = World::new(&NODES);
-    world.state().kubernetes = true;
     let mut text = format!(
         "name: c\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: {OLD}:6443\nloadBalancer: {{mode: managed}}\nnodes:\n"
     );
@@ -28,7 +27,7 @@ async fn formed() -> Cluster {
 fn assert_carried(world: &World) {
     let state = world.state();
     let new = format!("{NEW}:6443");
-    let objects = &state.carriers;
+    let objects = &state.kubernetes.objects;
     let held = [
         &objects.kubeadm_endpoint,
         &objects.info_endpoint,
@@ -41,7 +40,7 @@ fn assert_carried(world: &World) {
         "{objects:?}"
     );
     for node in ["n1", "n2", "n3", "n4", "n5"] {
-        assert_eq!(state.nodes[node].follows, new, "{node}");
+        assert_eq!(state.nodes[node].kubeadm.endpoint, new, "{node}");
         assert_eq!(objects.proxies[node], new, "{node}");
     }
 }
@@ -83,7 +82,7 @@ async fn join_lines_of_before_are_named_while_their_tokens_live() {
     let (world, _store, engine) = formed().await;
     let tokens = |ids: &[&str]| {
         let ids = ids.iter().map(|it| (*it).to_owned()).collect();
-        world.state().carriers.join_tokens = ids;
+        world.state().kubernetes.objects.join_tokens = ids;
     };
     tokens(&["before", "ending"]);
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -112,7 +111,7 @@ async fn a_cluster_info_that_was_taken_away_is_not_astray() {
         objects.info_endpoint.clear();
         objects.info_signed = false;
     };
-    take_away(&mut world.state().carriers);
+    take_away(&mut world.state().kubernetes.objects);
     tokio::time::sleep(Duration::from_secs(1)).await;
     let shown = show(&engine).await.carriers;
     let odd: Vec<_> = shown.iter().filter(|it| it.state == "stray").collect();
@@ -123,7 +122,7 @@ async fn a_cluster_info_that_was_taken_away_is_not_astray() {
 async fn a_check_tells_of_strays_and_of_nodes_that_say_nothing() {
     let (world, _store, engine) = formed().await;
     // Not the old address, though that is the beginning of it.
-    world.state().carriers.info_endpoint = format!("{OLD}0:6443");
+    world.state().kubernetes.objects.info_endpoint = format!("{OLD}0:6443");
     world.state().nodes.get_mut("n5").expect("n5").alive = false;
     tokio::time::sleep(Duration::from_secs(60)).await;
     let answer = engine.check(WHO, CheckRequest::default()).await;
@@ -164,8 +163,17 @@ async fn a_kube_proxy_that_moved_by_itself_is_brought_back() {
         let mut state = world.state();
         state.refused.clear();
         let made_for = format!("{OLD}:6443");
-        state.carriers.proxies.insert("n4".into(), made_for);
-        state.nodes.get_mut("n4").expect("n4").proxy_strays = true;
+        state
+            .kubernetes
+            .objects
+            .proxies
+            .insert("n4".into(), made_for);
+        state
+            .nodes
+            .get_mut("n4")
+            .expect("n4")
+            .kubeadm
+            .proxy_endpoint = format!("{NEW}:6443");
     }
     let request = RollBackEndpointRequest {
         cluster: "c".into(),
@@ -174,8 +182,14 @@ async fn a_kube_proxy_that_moved_by_itself_is_brought_back() {
     done(&engine, &begun.expect("begun").operation).await;
     assert_at(&world, &show(&engine).await, OLD, NEW);
     let state = world.state();
-    assert!(!state.nodes["n4"].proxy_strays);
-    assert_eq!(state.carriers.proxies["n5"], "", "it had never moved");
+    assert_eq!(
+        state.nodes["n4"].kubeadm.proxy_endpoint,
+        format!("{OLD}:6443")
+    );
+    assert_eq!(
+        state.kubernetes.objects.proxies["n5"], "",
+        "it had never moved"
+    );
 }
 
 #[tokio::test(start_paused = true)]
