@@ -121,7 +121,7 @@ pub async fn end(engine: &Engine, operation: &str) -> OperationRecord {
 /// The voters' names, sorted because the order of joins varies.
 pub fn voters(world: &World) -> Vec<String> {
     let state = world.state();
-    let voters = state.members.iter().filter(|m| !m.learner);
+    let voters = state.members().iter().filter(|m| !m.learner);
     let mut names: Vec<String> = voters.map(|m| m.name.clone()).collect();
     names.sort();
     names

@@ -79,7 +79,7 @@ async fn a_forgotten_cluster_can_be_created_again_on_the_same_machines() {
         );
         let mut state = world.state();
         state.done.clear();
-        state.members.clear();
+        state.clusters.clear();
     }
 }
 
@@ -105,7 +105,7 @@ async fn forgetting_without_a_reset_leaves_the_machines_running() {
     assert_eq!(refused.expect_err("refused").code, "not-found-cluster");
     forgotten(&engine, false).await;
     assert_eq!(resets(&world), Vec::<String>::new());
-    assert!(world.state().nodes["n1"].etcd_started);
+    assert!(world.state().nodes["n1"].etcd.runs());
 }
 
 /// A failed reset fails the operation. Other requests are refused until the forget is repeated, with or without a reset.

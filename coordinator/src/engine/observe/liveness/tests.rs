@@ -20,7 +20,6 @@ const TICK: Duration = Duration::from_millis(100);
 /// Three control planes and two workers.
 async fn running_cluster(policy: &str) -> Cluster {
     let world = World::new(&NODES);
-    world.state().kubernetes = true;
 
     bootstrap(world, file(policy)).await
 }
@@ -42,9 +41,18 @@ fn set_alive(world: &World, node: &str, alive: bool) {
     world.state().nodes.get_mut(node).expect("node").alive = alive;
 }
 
+fn set_terminating(world: &World, node: &str, pods: u32) {
+    let objects = &mut world.state().kubernetes.nodes;
+    objects.get_mut(node).expect("node").terminating = pods;
+}
+
 fn tainted(world: &World) -> Vec<String> {
     let state = world.state();
-    let tainted = state.nodes.iter().filter(|(_, node)| node.tainted);
+    let tainted = state
+        .kubernetes
+        .nodes
+        .iter()
+        .filter(|(_, node)| node.tainted);
     tainted.map(|(name, _)| name.clone()).collect()
 }
 
@@ -104,7 +112,7 @@ async fn a_dead_node_is_tainted_until_its_old_pods_are_gone() {
         // The record survives a restart of the coordinator.
         engine.shared.stop();
         let engine = start(&world, &store);
-        world.state().nodes.get_mut(node).expect("node").terminating = 1;
+        set_terminating(&world, node, 1);
         set_alive(&world, node, true);
         assert_eq!(
             until(|| tainted(&world).is_empty()).await,
@@ -114,7 +122,7 @@ async fn a_dead_node_is_tainted_until_its_old_pods_are_gone() {
         let shown = status(&engine).await;
         let waits = shown.waiting_on.join("\n");
         assert!(waits.contains("1 of its old pods"), "{waits}");
-        world.state().nodes.get_mut(node).expect("node").terminating = 0;
+        set_terminating(&world, node, 0);
         assert!(
             until(|| tainted(&world).is_empty()).await.is_some(),
             "{node} is back"
@@ -275,7 +283,6 @@ async fn a_failed_purge_is_not_retried_at_once() {
 #[tokio::test(start_paused = true)]
 async fn silence_is_detected_without_running_rounds() {
     let world = World::new(&NODES);
-    world.state().kubernetes = true;
     let rounds = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&rounds);
     let decide: Decide = Arc::new(move |facts, intent, now| {

@@ -208,7 +208,7 @@ async fn a_source_with_older_data_is_refused() {
         ["refused-better-copy"]
     );
     // A member that does not report its applied index may also have newer data.
-    edit_node(&world, "n4", |it| it.etcd_started = false);
+    edit_node(&world, "n4", |it| it.etcd.stop());
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(
         refused(&engine, request("n5", &gone)).await,
@@ -229,7 +229,7 @@ async fn a_source_with_older_data_is_refused() {
 async fn a_machine_declared_lost_is_not_waited_for_once_it_falls_silent() {
     let (world, _store, engine) = formed(&THREE).await;
     if let Some(node) = world.state().nodes.get_mut("n2") {
-        node.etcd_started = false;
+        node.etcd.stop();
         node.dies_at = Some("stop-serving");
     }
     power_off(&world, &["n3"]).await;

@@ -65,7 +65,7 @@ async fn a_snapshot_is_restored_on_a_reachable_member() {
     add_snapshot(&world, "n2", "S1");
     for node in THREE {
         let mut state = world.state();
-        state.nodes.get_mut(node).expect("node").etcd_started = false;
+        state.nodes.get_mut(node).expect("node").etcd.stop();
     }
     power_off(&world, &["n1"]).await;
     let away = refused(&engine, restore("S1", "", &[])).await;
@@ -85,7 +85,7 @@ async fn a_node_that_was_only_prepared_is_not_chosen_for_a_snapshot() {
         add_snapshot(&world, node, id);
     }
     if let Some(node) = world.state().nodes.get_mut("n2") {
-        node.etcd_started = false;
+        node.etcd.stop();
         node.marks.finished.clear();
     }
     tokio::time::sleep(SILENCE_TIMEOUT).await;

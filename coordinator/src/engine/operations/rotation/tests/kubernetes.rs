@@ -8,7 +8,6 @@ const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
 /// Three control planes, two workers and a load balancer. The endpoint is the first control plane's address.
 async fn formed() -> Cluster {
     let world = World::new(&NODES);
-    world.state().kubernetes = true;
     let mut text = format!(
         "name: c\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: {OLD}:6443\nloadBalancer: {{mode: managed}}\nnodes:\n"
     );
@@ -28,7 +27,7 @@ async fn formed() -> Cluster {
 fn assert_references_updated(world: &World) {
     let state = world.state();
     let new = format!("{NEW}:6443");
-    let objects = &state.carriers;
+    let objects = &state.kubernetes.objects;
     let references = [
         &objects.kubeadm_endpoint,
         &objects.info_endpoint,
@@ -41,7 +40,7 @@ fn assert_references_updated(world: &World) {
         "{objects:?}"
     );
     for node in ["n1", "n2", "n3", "n4", "n5"] {
-        assert_eq!(state.nodes[node].follows, new, "{node}");
+        assert_eq!(state.nodes[node].kubeadm.endpoint, new, "{node}");
         assert_eq!(objects.proxies[node], new, "{node}");
     }
 }
@@ -83,7 +82,7 @@ async fn old_join_commands_are_listed_while_their_tokens_are_valid() {
     let (world, _store, engine) = formed().await;
     let tokens = |ids: &[&str]| {
         let ids = ids.iter().map(|it| (*it).to_owned()).collect();
-        world.state().carriers.join_tokens = ids;
+        world.state().kubernetes.objects.join_tokens = ids;
     };
     tokens(&["before", "ending"]);
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -112,7 +111,7 @@ async fn a_deleted_cluster_info_is_not_reported_as_outdated() {
         objects.info_endpoint.clear();
         objects.info_signed = false;
     };
-    delete_cluster_info(&mut world.state().carriers);
+    delete_cluster_info(&mut world.state().kubernetes.objects);
     tokio::time::sleep(Duration::from_secs(1)).await;
     let status = show(&engine).await.carriers;
     let outdated: Vec<_> = status.iter().filter(|it| it.state == "stray").collect();
@@ -123,7 +122,7 @@ async fn a_deleted_cluster_info_is_not_reported_as_outdated() {
 async fn check_reports_outdated_references_and_silent_nodes() {
     let (world, _store, engine) = formed().await;
     // The endpoint's address is only a prefix of this one.
-    world.state().carriers.info_endpoint = format!("{OLD}0:6443");
+    world.state().kubernetes.objects.info_endpoint = format!("{OLD}0:6443");
     world.state().nodes.get_mut("n5").expect("n5").alive = false;
     tokio::time::sleep(Duration::from_secs(60)).await;
     let answer = engine.check(WHO, CheckRequest::default()).await;
@@ -167,8 +166,17 @@ async fn a_rollback_restarts_a_kube_proxy_that_switched_on_its_own() {
         let mut state = world.state();
         state.refused.clear();
         let old_endpoint = format!("{OLD}:6443");
-        state.carriers.proxies.insert("n4".into(), old_endpoint);
-        state.nodes.get_mut("n4").expect("n4").proxy_strays = true;
+        state
+            .kubernetes
+            .objects
+            .proxies
+            .insert("n4".into(), old_endpoint);
+        state
+            .nodes
+            .get_mut("n4")
+            .expect("n4")
+            .kubeadm
+            .proxy_endpoint = format!("{NEW}:6443");
     }
     let request = RollBackEndpointRequest {
         cluster: "c".into(),
@@ -177,9 +185,12 @@ async fn a_rollback_restarts_a_kube_proxy_that_switched_on_its_own() {
     done(&engine, &begun.expect("begun").operation).await;
     assert_at(&world, &show(&engine).await, OLD, NEW);
     let state = world.state();
-    assert!(!state.nodes["n4"].proxy_strays);
     assert_eq!(
-        state.carriers.proxies["n5"], "",
+        state.nodes["n4"].kubeadm.proxy_endpoint,
+        format!("{OLD}:6443")
+    );
+    assert_eq!(
+        state.kubernetes.objects.proxies["n5"], "",
         "kube-proxy on n5 never switched"
     );
 }
