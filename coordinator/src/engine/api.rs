@@ -28,15 +28,15 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use watch::StatusStream;
 
-/// On their way to one watcher; what comes later waits as a sum.
-const EVENTS: usize = 16;
+/// How many events are buffered for one watcher. Later events are merged until there is room.
+const EVENT_BUFFER: usize = 16;
 
-/// Ends when the operation has ended, or with the problem that keeps it from being watched.
+/// Ends when the operation ends, or with the error that prevents watching it.
 pub type EventStream = Pin<Box<dyn Stream<Item = Result<OperationEvent, Problem>> + Send>>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Figures {
-    /// For the loops of all clusters.
+    /// Events queued for the loops of all clusters.
     pub events_waiting: usize,
     pub status_watchers: usize,
     pub operation_watchers: usize,
@@ -49,7 +49,7 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Starts the loops of all clusters on record and the router of events.
+    /// Starts the loop of every stored cluster, the event router and the snapshot schedule.
     pub fn start(
         store: Arc<Store>,
         agents: Arc<dyn Agents>,
@@ -66,7 +66,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// With a clock and the like of the caller's.
+    /// Starts the loops and the router with the caller's dependencies, such as a test clock.
     pub fn start_with(
         shared: Shared,
         events: mpsc::Receiver<impl Into<AgentEvent> + Send + 'static>,
@@ -80,7 +80,7 @@ impl Engine {
         Ok(Arc::new(Engine { shared, statuses }))
     }
 
-    /// Ends its tasks; operations go on with the next start.
+    /// Stops the engine's tasks. Running operations resume at the next start.
     pub fn stop(&self) {
         self.shared.stop();
     }
@@ -124,7 +124,7 @@ impl Engine {
         _caller: &str,
         request: WatchOperationRequest,
     ) -> Result<EventStream, Problem> {
-        // Subscribed before the record is read, so that an end in between is not missed.
+        // Subscribe before reading the record, so that an operation that ends in between is not missed.
         let watch = self
             .shared
             .operation_events
@@ -134,7 +134,7 @@ impl Engine {
             self.shared.operation_events.end(&request.id);
         }
         let operation = operation.ok_or_else(|| unknown_operation(&request.id))?;
-        let (sender, receiver) = mpsc::channel(EVENTS);
+        let (sender, receiver) = mpsc::channel(EVENT_BUFFER);
         tokio::spawn(watch.stream_to(operation.info(), sender));
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
@@ -170,7 +170,7 @@ impl Engine {
         watch::watch(&self.shared, request.cluster)
     }
 
-    /// Where each node is that is part of a cluster.
+    /// The cluster that each node belongs to.
     pub fn homes(&self) -> Arc<Homes> {
         self.shared.homes()
     }
@@ -207,7 +207,7 @@ impl Engine {
         snapshots::create(&self.shared, caller, &request).await
     }
 
-    /// Has the node send the snapshot as this transfer, and returns when it has.
+    /// Tells the node to send the snapshot under this transfer ID, and waits until it has been sent.
     pub async fn send_snapshot(
         &self,
         caller: &str,

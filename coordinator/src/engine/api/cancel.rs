@@ -13,24 +13,24 @@ use crate::store::{Key, Transaction};
 use quorate_planner::model::ChangeKind;
 use quorate_proto::v1::{CancelOperationResponse, Problem};
 
-/// The loop writes the same records while it works, a few times a second at most.
-const TRIES: u32 = 5;
-/// Older agents run every order to its end.
+/// A write can conflict with the loop, which updates the same records up to a few times a second.
+const MAX_ATTEMPTS: u32 = 5;
+/// Older agents cannot interrupt an order.
 const CANCELS_SINCE_PROTOCOL: u32 = 3;
 
-/// Returns at once; who wants to see it end watches the operation.
+/// Returns immediately. The caller can watch the operation to see it end.
 pub async fn cancel(
     shared: &Shared,
     caller: &str,
     id: &str,
 ) -> Result<CancelOperationResponse, Problem> {
-    let mut tries = 0;
+    let mut attempts = 0;
     loop {
-        tries += 1;
+        attempts += 1;
         match store_request(shared, caller, id).await {
-            Err(problem) if problem.code == "refused-conflict" && tries < TRIES => {}
-            given => {
-                let operation = given?;
+            Err(problem) if problem.code == "refused-conflict" && attempts < MAX_ATTEMPTS => {}
+            result => {
+                let operation = result?;
                 return Ok(CancelOperationResponse {
                     finishing: finishing(shared, &operation)?,
                     operation: Some(operation.info()),
@@ -81,11 +81,11 @@ async fn store_request(
     id: &str,
 ) -> Result<OperationRecord, Problem> {
     let key = Key::operation(id);
-    let known = shared.store.entry::<OperationRecord>(&key);
-    let known = known
+    let entry = shared.store.entry::<OperationRecord>(&key);
+    let entry = entry
         .map_err(stored)?
         .ok_or_else(|| unknown_operation(id))?;
-    let operation = known.value;
+    let operation = entry.value;
     if operation.finished_ms != 0 || operation.cancelled_by.is_some() {
         return Ok(operation);
     }
@@ -98,14 +98,14 @@ async fn store_request(
         cancelled_by: Some(caller.to_owned()),
         ..operation
     };
-    let of_cluster = Key::cluster(&record.name);
+    let cluster_key = Key::cluster(&record.name);
     let detail = format!("{id}: {} of {}", operation.kind, record.name);
-    // The cluster's record is written as it was: the loop writes an operation on condition that this one has not changed.
+    // Rewrite the cluster's record unchanged to bump its revision: the loop's writes to an operation are conditional on it.
     let transaction = Transaction::new()
-        .unchanged(key.clone(), known.revision)
-        .unchanged(of_cluster.clone(), cluster.revision)
+        .unchanged(key.clone(), entry.revision)
+        .unchanged(cluster_key.clone(), cluster.revision)
         .put(key, &operation)
-        .put(of_cluster, record)
+        .put(cluster_key, record)
         .audit(caller, "operation-cancel", detail);
     shared.commit(transaction).await?;
     let line = format!("cancelled by {caller}: waits and retries stop, and no further step starts");

@@ -41,11 +41,11 @@ pub fn show(
             let Some(agent) = shared.agents.get(name) else {
                 continue;
             };
-            let found = of_node(shared, record, &agent, now);
+            let found = node_certificates(shared, record, &agent, now);
             certificates.extend(
                 found
                     .into_iter()
-                    .filter(|one| in_state(&request.state, one)),
+                    .filter(|certificate| in_state(&request.state, certificate)),
             );
             last = pages::token(&record.name, name);
         }
@@ -57,16 +57,16 @@ pub fn show(
     })
 }
 
-/// Whether it is in the state that was asked for.
-pub fn in_state(asked: &str, one: &NodeCertificate) -> bool {
-    match asked {
+/// Whether the certificate matches the `--state` filter.
+pub fn in_state(filter: &str, certificate: &NodeCertificate) -> bool {
+    match filter {
         "" => true,
-        "not-ok" => one.state != "ok",
-        state => one.state == state,
+        "not-ok" => certificate.state != "ok",
+        state => certificate.state == state,
     }
 }
 
-fn of_node(
+fn node_certificates(
     shared: &Shared,
     record: &ClusterRecord,
     agent: &AgentState,
@@ -76,32 +76,34 @@ fn of_node(
     let reported = reported.map(|it| judge(&record.name, &agent.name, it.clone(), now));
     let found: Vec<NodeCertificate> = reported.collect();
     match found.is_empty() {
-        true => agents_own(shared, record, agent, now).into_iter().collect(),
+        true => issued_to_agent(shared, record, agent, now)
+            .into_iter()
+            .collect(),
         false => found,
     }
 }
 
-/// Of a node that does not report: what the coordinator issued to its agent.
-fn agents_own(
+/// The agent's certificate as the coordinator issued it, for a node that reports no certificates.
+fn issued_to_agent(
     shared: &Shared,
     record: &ClusterRecord,
     agent: &AgentState,
     now: i64,
 ) -> Option<NodeCertificate> {
     let node: Option<NodeRecord> = shared.store.read(&Key::node(&agent.node_id)).ok().flatten();
-    let end = node?.certificate_expires_unix;
+    let expires = node?.certificate_expires_unix;
     let certificate = CertificateInfo {
         place: "as issued by the coordinator".into(),
         kind: AGENT.into(),
         subject: agent.name.clone(),
-        issued_unix: end - i64::try_from(AGENT_VALIDITY.as_secs()).unwrap_or_default(),
-        not_after_unix: end,
+        issued_unix: expires - i64::try_from(AGENT_VALIDITY.as_secs()).unwrap_or_default(),
+        not_after_unix: expires,
         ..CertificateInfo::default()
     };
     Some(judge(&record.name, &agent.name, certificate, now))
 }
 
-/// One of the coordinator's own.
+/// Classifies one of the coordinator's own certificates.
 pub fn of_coordinator(certificate: CertificateInfo, now: i64) -> NodeCertificate {
     judge("", COORDINATOR, certificate, now)
 }

@@ -19,18 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// A node's own checks are bounded to less than this; slower means that it is in trouble.
+/// A node's checks time out sooner than this, so a slower answer means that the node is unhealthy.
 const CHECK_SECONDS: u32 = 20;
-/// Ten thousand nodes that all take their full time are through before the command line gives up.
-const CHECKED_AT_ONCE: usize = 2_048;
+/// High enough that ten thousand nodes finish before the CLI times out, even if each takes its full time.
+const MAX_CONCURRENT_CHECKS: usize = 2_048;
 
-/// Nodes of all clusters are asked side by side, and their lines follow in the order of the files.
+/// Checks the nodes of all clusters concurrently, and returns the results in cluster file order.
 pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Problem> {
     let mut parts: Vec<Vec<CheckLine>> = Vec::new();
-    let mut asked = JoinSet::new();
+    let mut tasks = JoinSet::new();
     let mut answers = Vec::new();
     for record in &shared.clusters_named(name)? {
-        // Nothing of it is to run, or to be well yet.
+        // A cluster that is stopped or still starting is not expected to be healthy.
         if let Some(problem) = record.active.shutdown().and_then(|it| it.conflict(record)) {
             parts.push(vec![CheckLine {
                 category: "cluster".into(),
@@ -43,13 +43,13 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
         let agents = shared.agents_of(record);
         let voters = voters(&agents);
         let components = components::lines(record, &agents, shared.now());
-        let (of_cluster, of_nodes): (Vec<_>, Vec<_>) = components
+        let (cluster_components, node_components): (Vec<_>, Vec<_>) = components
             .into_iter()
             .partition(|it| it.category == "cluster");
-        parts.push(of_cluster);
+        parts.push(cluster_components);
         for node in &record.spec.nodes {
-            if asked.len() == CHECKED_AT_ONCE {
-                answers.extend(asked.join_next().await.and_then(Result::ok));
+            if tasks.len() == MAX_CONCURRENT_CHECKS {
+                answers.extend(tasks.join_next().await.and_then(Result::ok));
             }
             let voter = voters.contains(&node.peer_url());
             let (name, check) = (&node.config.name, Action::Check(Check { voter }));
@@ -58,16 +58,16 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
                 parts.len(),
                 check_node(Arc::clone(shared), name.clone(), order),
             );
-            let reported = of_nodes
+            let reported = node_components
                 .iter()
                 .filter(|it| it.node == *name)
                 .cloned()
                 .collect();
-            asked.spawn(async move { (place, with_reported(lines.await, reported)) });
+            tasks.spawn(async move { (place, with_reported(lines.await, reported)) });
             parts.push(Vec::new());
         }
     }
-    while let Some(answer) = asked.join_next().await {
+    while let Some(answer) = tasks.join_next().await {
         answers.extend(answer.ok());
     }
     for (place, lines) in answers {
@@ -77,7 +77,7 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
     Ok(CheckResponse { lines })
 }
 
-/// Adds what a node's last report says of its controllers, unless its own check has just found out more.
+/// Adds the component findings from a node's last report, unless the live check has a finding with the same name.
 fn with_reported(mut lines: Vec<CheckLine>, reported: Vec<CheckLine>) -> Vec<CheckLine> {
     let name = |line: &CheckLine| line.finding.as_ref().map(|it| it.name.clone());
     for line in reported {
@@ -88,8 +88,8 @@ fn with_reported(mut lines: Vec<CheckLine>, reported: Vec<CheckLine>) -> Vec<Che
     lines
 }
 
-/// The peer addresses of those who vote in etcd, by the newest member list of all. Without a quorum none is confirmed, and just then it
-/// matters who is ill.
+/// The peer URLs of etcd's voters, from the newest member list. The list need not be linearizable, because the check matters most when
+/// quorum is lost.
 pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
     let agents = agents.values().filter(|agent| agent.connected);
     let views = agents.filter_map(|agent| agent.report.as_ref()?.etcd.as_ref());
@@ -136,9 +136,12 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         let member = record.spec.members().next();
         let member = member.map_or("NODE", |node| &node.config.name);
         Some(
-            Problem::new("etcd-unknown", "no member gives a linearizable member list")
-                .because("quorum is lost, or no member's agent is connected")
-                .next(format!("quorate nodes; quorate logs {member} etcd")),
+            Problem::new(
+                "etcd-unknown",
+                "no etcd member returns a linearizable member list",
+            )
+            .because("quorum is lost, or no etcd member has a connected agent")
+            .next(format!("quorate nodes; quorate logs {member} etcd")),
         )
     } else if etcd.healthy_voters < etcd.voters {
         Some(
@@ -151,8 +154,11 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
                     etcd.failure_tolerance.max(0)
                 ),
             )
-            .because("a member is down, cut off, or has just been started")
-            .next(format!("quorate status {} names the member", record.name)),
+            .because("an etcd member is down, unreachable or still starting")
+            .next(format!(
+                "find the unhealthy member: quorate status {}",
+                record.name
+            )),
         )
     } else {
         None
@@ -167,7 +173,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         let problem = (!balancer.running).then(|| {
             Problem::new(
                 "load-balancer-down",
-                format!("the load balancer on {} does not run", balancer.node),
+                format!("the load balancer on {} is not running", balancer.node),
             )
             .at(balancer.node.clone())
             .because(balancer.detail.clone())
@@ -206,14 +212,17 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     Ok(lines)
 }
 
-/// Members to which nobody can connect. That etcd is unknown, and much else, may come from it.
+/// Control planes with expired certificates. These can cause other findings, such as an unknown etcd state.
 fn expiry_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
     let Observation { intent, facts, .. } = Observation::of(shared, record)?;
     let found = renewal::ended(&facts, &intent).into_iter().map(|node| {
-        let what = format!("the certificates of {node} have ended: nobody can connect to it");
+        let what =
+            format!("the certificates of {node} have expired, so clients cannot connect to it");
         let problem = Problem::new("certificates-ended", what)
             .at(node.0)
-            .because("nothing has renewed them: the coordinator or the node's agent was away")
+            .because(
+                "they were not renewed because the coordinator or the node's agent was offline",
+            )
             .next(format!(
                 "quorate certificates renew --cluster {}",
                 record.name
@@ -223,22 +232,22 @@ fn expiry_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Findin
     Ok(found.collect())
 }
 
-/// What carries the cluster's address, as far as it is in line; what is not; and members whose certificates lack a name.
+/// Counts the current endpoint references, and reports the other references and any certificate that lacks a SAN.
 fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
-    let shown = endpoint::show(shared, &record.name)?;
+    let response = endpoint::show(shared, &record.name)?;
     let repair = format!("quorate endpoint repair --cluster {}", record.name);
     let mut findings = Vec::new();
-    let in_line = shown.carriers.iter().filter(|it| it.state == "in-line");
-    let in_line = in_line.count();
-    if in_line > 0 {
-        let endpoint = desired::address(shown.endpoint.as_ref());
-        let what = format!("{in_line} places hold {endpoint}");
+    let current = response.carriers.iter().filter(|it| it.state == "in-line");
+    let current = current.count();
+    if current > 0 {
+        let endpoint = desired::address(response.endpoint.as_ref());
+        let what = format!("{current} endpoint references point to {endpoint}");
         let inventory = Problem::new("endpoint-in-line", what);
         findings.push(finding("Endpoint", Severity::Ok, Some(inventory)));
     }
     let found = |it| carrier_finding(it, &record.name, &repair);
-    findings.extend(shown.carriers.iter().filter_map(found));
-    for member in shown
+    findings.extend(response.carriers.iter().filter_map(found));
+    for member in response
         .members
         .iter()
         .filter(|it| it.known && !it.missing.is_empty())
@@ -246,7 +255,7 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
         let problem = Problem::new(
             "endpoint-name-missing",
             format!(
-                "the certificate that it serves lacks {}",
+                "the serving certificate lacks these SANs: {}",
                 member.missing.join(", ")
             ),
         );
@@ -262,13 +271,13 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
     Ok(findings)
 }
 
-/// One that is not in line. What lies outside may be meant for another cluster: it is listed, and nothing is wrong for that.
+/// The finding for a reference that is not current. An unmanaged one may belong to another cluster, so it is listed without a warning.
 fn carrier_finding(carrier: &EndpointCarrier, cluster: &str, repair: &str) -> Option<Finding> {
-    let holds = || format!("{} holds {:?}", carrier.place, carrier.value);
+    let describe = || format!("{} points to {:?}", carrier.place, carrier.value);
     let (severity, problem) = match carrier.state.as_str() {
         "stray" => (
             Severity::Warning,
-            Problem::new("endpoint-stray", holds())
+            Problem::new("endpoint-stray", describe())
                 .because("it was changed by hand, or restored from an older copy")
                 .next(repair),
         ),
@@ -276,14 +285,14 @@ fn carrier_finding(carrier: &EndpointCarrier, cluster: &str, repair: &str) -> Op
             Severity::Warning,
             Problem::new(
                 "endpoint-unknown",
-                "what holds the endpoint there is not known",
+                "the node's endpoint references are unknown",
             )
-            .because("its agent is away, or older than the coordinator")
+            .because("its agent is disconnected, or older than the coordinator")
             .next(&carrier.next),
         ),
         "outside" if !carrier.next.is_empty() => (
             Severity::Ok,
-            Problem::new("endpoint-outside", holds()).next(&carrier.next),
+            Problem::new("endpoint-outside", describe()).next(&carrier.next),
         ),
         _ => return None,
     };

@@ -21,7 +21,7 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
     let mut agents = shared.agents_of(&record);
     pace::disconnect_silent(&mut agents, &intent, now);
     let facts = facts_from(shared, &record, &intent, &agents, now)?;
-    let turn = rotation::next(&facts, &intent, now);
+    let decision = rotation::next(&facts, &intent, now);
     let rotation = record.active.rotation().map(|rotation| {
         let (from, to) = (rotation.other.as_ref(), &rotation.target);
         let quiet = facts.quiet_since.filter(|_| rotation.stage == Stage::Soak);
@@ -31,7 +31,7 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
             to: Some(desired::endpoint(to)),
             stage: rotation.stage.word().to_owned(),
             rolling_back: rotation.rolling_back,
-            waiting_on: turn.waits.iter().map(ToString::to_string).collect(),
+            waiting_on: decision.waits.iter().map(ToString::to_string).collect(),
             behind: reachable::away(&facts, &intent)
                 .iter()
                 .map(|node| node.0.clone())
@@ -112,7 +112,7 @@ impl Classifier {
         let state = self.state(kind, value);
         let next = match state {
             "stray" => "quorate endpoint repair",
-            "outside" => "quorate does not change it: set it to the endpoint by hand",
+            "outside" => "quorate does not manage this reference: set it to the endpoint manually",
             _ => "",
         };
         EndpointCarrier {
@@ -181,7 +181,7 @@ fn carriers(
     carriers
 }
 
-/// The cluster's own objects. Nothing for a cluster without an API server.
+/// The references in the cluster's API objects. Empty for a cluster without an API server.
 fn objects(
     classifier: &Classifier,
     facts: &Facts,
@@ -210,7 +210,9 @@ fn objects(
         carriers.push(EndpointCarrier {
             place: "signatures of kube-public/cluster-info".into(),
             state: "stray".into(),
-            next: "look at kube-controller-manager: it signs for each bootstrap token".into(),
+            next:
+                "check kube-controller-manager, which signs cluster-info for each bootstrap token"
+                    .into(),
             ..EndpointCarrier::default()
         });
     }
@@ -223,7 +225,7 @@ fn objects(
         ));
     }
     for (NodeName(node), value) in &objects.proxies {
-        // A pod from before the first rotation says nothing of what it was started for: as kubeadm made it.
+        // A pod that predates the first rotation does not record its endpoint, so assume the one in the ConfigMap.
         let value = if value.is_empty() {
             &objects.proxy
         } else {

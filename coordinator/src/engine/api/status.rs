@@ -28,70 +28,70 @@ use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Certificates that are shown: the first to end. All are in `quorate certificates`.
-const CERTIFICATES: usize = 20;
+/// How many certificates are shown, soonest expiry first. `quorate certificates` lists all of them.
+const MAX_CERTIFICATES: usize = 20;
 
-/// A page's token is the cluster that it goes on with, and how many of its nodes were on the pages before.
+/// A page token names the cluster to continue with, and how many of its nodes earlier pages have returned.
 pub async fn status(
     shared: &Shared,
     cache: &StatusCache,
     request: &StatusRequest,
 ) -> Result<StatusResponse, Problem> {
-    let (at, given) = pages::place(&request.page_token);
-    let mut room = pages::size(request.page_size, pages::STATUS_NODES);
+    let (at, offset) = pages::place(&request.page_token);
+    let mut remaining = pages::size(request.page_size, pages::STATUS_NODES);
     let mut answer = coordinator(shared);
     for name in names(shared, &request.cluster)? {
         if name.as_str() < at {
             continue;
         }
-        if room == 0 {
+        if remaining == 0 {
             answer.next_page_token = pages::token(&name, "0");
             break;
         }
-        // A thousand clusters take a while, in which others are served.
+        // Yield so that other requests are served while many clusters are listed.
         if !answer.clusters.is_empty() {
             tokio::task::yield_now().await;
         }
-        // It may have been forgotten meanwhile.
-        let Some(made) = recent(shared, cache, &name)? else {
+        // The cluster may have been forgotten since the names were listed.
+        let Some(cached_status) = cached_or_build(shared, cache, &name)? else {
             continue;
         };
-        let (cluster, nodes) = &*made;
-        let given: usize = match name == at {
-            true => given.parse().unwrap_or_default(),
+        let (cluster, nodes) = &*cached_status;
+        let offset: usize = match name == at {
+            true => offset.parse().unwrap_or_default(),
             false => 0,
         };
-        let more = nodes.len().saturating_sub(given) > room;
+        let more = nodes.len().saturating_sub(offset) > remaining;
         answer.clusters.push(ClusterStatus {
-            nodes: nodes.iter().skip(given).take(room).cloned().collect(),
+            nodes: nodes.iter().skip(offset).take(remaining).cloned().collect(),
             ..cluster.clone()
         });
         if more {
-            answer.next_page_token = pages::token(&name, &(given + room).to_string());
+            answer.next_page_token = pages::token(&name, &(offset + remaining).to_string());
             break;
         }
-        room -= answer.clusters.last().map_or(0, |it| it.nodes.len());
+        remaining -= answer.clusters.last().map_or(0, |it| it.nodes.len());
     }
     Ok(answer)
 }
 
-fn recent(
+fn cached_or_build(
     shared: &Shared,
     cache: &StatusCache,
     cluster: &str,
 ) -> Result<Option<Arc<Parts>>, Problem> {
     let revision = shared.store.revision();
-    if let Some(made) = cache.get(cluster, revision, shared.now_ms()) {
-        return Ok(Some(made));
+    if let Some(cached_status) = cache.get(cluster, revision, shared.now_ms()) {
+        return Ok(Some(cached_status));
     }
     let Some(cached) = shared.cached_cluster(cluster)? else {
         return Ok(None);
     };
     let status = one(shared, &cached.record, &cached.intent)?;
-    Ok(Some(cache.keep(status, revision, shared.now_ms())))
+    Ok(Some(cache.insert(status, revision, shared.now_ms())))
 }
 
-/// That one, which there must be; without a name all.
+/// The named cluster, which must exist, or all clusters if the name is empty.
 fn names(shared: &Shared, wanted: &str) -> Result<Vec<String>, Problem> {
     if wanted.is_empty() {
         let all = shared.store.revisions(&Prefix::all(Kind::Cluster));
@@ -103,7 +103,7 @@ fn names(shared: &Shared, wanted: &str) -> Result<Vec<String>, Problem> {
     }
 }
 
-/// What is to be said of the coordinator itself.
+/// The status of the coordinator itself.
 pub fn coordinator(shared: &Shared) -> StatusResponse {
     StatusResponse {
         epoch: shared.epoch,
@@ -163,15 +163,15 @@ pub fn one(
     })
 }
 
-/// Of the membership change, of a rotation, of a renewal, of dead nodes, of a stop or a start, and what of the operation under way is
-/// tried again. First what all of these may wait for: members to which nobody can connect.
+/// Lists what the membership change, the active operation and the dead node policy wait for, and the pending retries. Expired certificates
+/// come first, because they can block all of these.
 fn waiting_on(facts: &Facts, intent: &Intent, round: &round::Round, now: Time) -> Vec<String> {
     let ended = renewal::ended(facts, intent).into_iter();
     let ended: Vec<WaitingOn> = ended.map(WaitingOn::CertificatesEnded).collect();
     let operation = intent.operation.as_ref().map(operations::of);
     let shown = operation.is_none_or(|it| it.shows_waits());
-    let again = facts.troubles.iter().filter(|it| !it.given_up());
-    let again: Vec<WaitingOn> = again
+    let retries = facts.troubles.iter().filter(|it| !it.given_up());
+    let retries: Vec<WaitingOn> = retries
         .filter_map(|it| facts.backoff(it.kind, &it.subject, now))
         .collect();
     let mut lines: Vec<String> = ended
@@ -179,32 +179,36 @@ fn waiting_on(facts: &Facts, intent: &Intent, round: &round::Round, now: Time) -
         .chain(round.membership.waits())
         .chain(round.operation.waits.iter().filter(|_| shown))
         .chain(&round.dead.waits)
-        .chain(&again)
+        .chain(&retries)
         .map(ToString::to_string)
         .collect();
-    // A removal that is held back says so too.
-    let mut told = BTreeSet::new();
-    lines.retain(|line| told.insert(line.clone()));
+    // A blocked removal reports the same reason as its membership change.
+    let mut seen = BTreeSet::new();
+    lines.retain(|line| seen.insert(line.clone()));
     lines
 }
 
-fn membership_line(facts: &Facts, membership: &Membership, stands: bool) -> String {
-    if stands {
+fn membership_line(facts: &Facts, membership: &Membership, in_shutdown: bool) -> String {
+    if in_shutdown {
         return String::new();
     }
     if let Some(change) = &facts.change {
-        return format!("{:?} of {} holds the slot", change.kind, change.node).to_lowercase();
+        return format!(
+            "{:?} of {} holds the membership lock",
+            change.kind, change.node
+        )
+        .to_lowercase();
     }
     match membership {
         Membership::Settled => "settled".into(),
         Membership::Underway(kind, node) => format!("{node}: {}", kind.properties().description),
-        Membership::Wait(reasons) if reasons.is_empty() => "not formed yet".into(),
-        Membership::Wait(_) => "waits".into(),
+        Membership::Wait(reasons) if reasons.is_empty() => "not bootstrapped yet".into(),
+        Membership::Wait(_) => "waiting".into(),
         Membership::Begin(change, _) => format!("{} is next", change.node),
         Membership::Continue(_)
         | Membership::Complete(_)
         | Membership::Abandon(_)
-        | Membership::Release(_) => "under way".into(),
+        | Membership::Release(_) => "in progress".into(),
     }
 }
 
@@ -280,7 +284,7 @@ fn etcd_row(member: &Member, newest: u64, agents: &BTreeMap<String, AgentState>)
         ..EtcdRow::default()
     };
     match &member.health {
-        Observed::Unknown if member.started() => row.detail = "its agent does not report it".into(),
+        Observed::Unknown if member.started() => row.detail = "not reported by its agent".into(),
         Observed::Unknown => row.detail = "not started".into(),
         Observed::Known(health) => {
             row.leader = health.leader == member.id;
@@ -316,7 +320,7 @@ fn load_balancers(
                     .map(|p| p.what.clone())
                     .unwrap_or_default(),
                 (Some(_), _) | (None, Some(_)) => "not configured yet".into(),
-                (None, None) => "its agent does not report".into(),
+                (None, None) => "its agent is not reporting".into(),
             };
             let view = view.unwrap_or_default();
             LoadBalancerStatus {
@@ -329,7 +333,7 @@ fn load_balancers(
         .collect()
 }
 
-/// The agents' own certificates, the next to end first. Renewed by themselves: one near its end means that its agent is away.
+/// The agents' certificates, soonest expiry first. They renew automatically, so one that expires soon means that its agent is offline.
 fn certificates(shared: &Shared, agents: &BTreeMap<String, AgentState>) -> Vec<CertificateStatus> {
     let mut certificates: Vec<CertificateStatus> = agents
         .values()
@@ -344,6 +348,6 @@ fn certificates(shared: &Shared, agents: &BTreeMap<String, AgentState>) -> Vec<C
         })
         .collect();
     certificates.sort_by_key(|certificate| certificate.expires_unix);
-    certificates.truncate(CERTIFICATES);
+    certificates.truncate(MAX_CERTIFICATES);
     certificates
 }

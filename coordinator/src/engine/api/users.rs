@@ -11,7 +11,7 @@ use quorate_proto::v1::{Problem, SignClient, SignUserRequest, SignUserResponse};
 use std::sync::Arc;
 
 const SIGN_SECONDS: u32 = 20;
-/// Largest validity that is signed for a user: longer ones belong to a renewal.
+/// The longest validity of a user's certificate. A user who needs more has to renew it.
 const MAX_USER_SECONDS: u32 = 365 * 24 * 3600;
 
 pub async fn sign_user(
@@ -21,10 +21,10 @@ pub async fn sign_user(
 ) -> Result<SignUserResponse, Problem> {
     let record = shared.cluster_entry(&request.cluster)?.value;
     let Observation { intent, facts, .. } = Observation::of(shared, &record)?;
-    let member: NodeName = health::api_member(&facts, &intent).ok_or_else(|| {
+    let signer: NodeName = health::api_member(&facts, &intent).ok_or_else(|| {
         Problem::new(
             "cluster-not-ready",
-            "no member serves now, so nothing can be signed",
+            "no healthy control plane can sign the certificate",
         )
         .at(record.name.clone())
         .next(format!("quorate status {}", record.name))
@@ -33,7 +33,7 @@ pub async fn sign_user(
     let action = Action::SignClient(SignClient {
         csr_pem: request.csr_pem,
         common_name: request.user.clone(),
-        // kubeadm's own group of administrators, bound to cluster-admin by a binding that can be withdrawn.
+        // kubeadm's admin group. Unlike system:masters, it gets cluster-admin from a binding that can be deleted.
         organization: if kubeadm {
             vec!["kubeadm:cluster-admins".into()]
         } else {
@@ -51,7 +51,7 @@ pub async fn sign_user(
     );
     shared.commit(audit).await?;
     let result =
-        query::succeeded(query::run(shared, &record, &member.0, SIGN_SECONDS, action).await?)?;
+        query::succeeded(query::run(shared, &record, &signer.0, SIGN_SECONDS, action).await?)?;
     Ok(SignUserResponse {
         certificate_pem: result.client_certificate_pem,
         authority_pem: result.authority_pem,

@@ -20,54 +20,54 @@ use tokio_stream::wrappers::ReceiverStream;
 /// This stream does not end.
 pub type StatusStream = Pin<Box<dyn Stream<Item = Result<StatusEvent, Problem>> + Send>>;
 
-/// Events on their way to one watcher.
-const EVENTS: usize = 4;
-/// What moves within it is told together: people see no faster.
-const TOGETHER: Duration = Duration::from_millis(250);
-/// Times that a look took, between it and the next, for each that watches: all of them are a tenth of a processor at most.
-const PAUSE: u32 = 9;
+/// How many events are buffered for one watcher.
+const EVENT_BUFFER: usize = 4;
+/// Changes within this interval are sent together.
+const BATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause between updates, as a multiple of the last update's duration, per watcher. All watchers together use at most 10% of a core.
+const PAUSE_FACTOR: u32 = 9;
 
-/// `cluster`: empty for all.
+/// Watches all clusters if `cluster` is empty.
 pub fn watch(shared: &Arc<Shared>, cluster: String) -> Result<StatusStream, Problem> {
     if !cluster.is_empty() {
         shared.clusters_named(&cluster)?;
     }
-    let place = shared.status_events.admit_watcher()?;
-    let (sender, receiver) = mpsc::channel(EVENTS);
+    let permit = shared.status_events.admit_watcher()?;
+    let (sender, receiver) = mpsc::channel(EVENT_BUFFER);
     let watcher = Watcher {
         shared: Arc::clone(shared),
-        wanted: cluster,
+        filter: cluster,
         coordinator: None,
         clusters: BTreeMap::new(),
     };
     shared.spawn(async move {
         watcher.stream_to(sender).await;
-        drop(place);
+        drop(permit);
     });
     Ok(Box::pin(ReceiverStream::new(receiver)))
 }
 
 struct Watcher {
     shared: Arc<Shared>,
-    wanted: String,
-    /// What it was told last.
+    filter: String,
+    /// The state last sent to this watcher.
     coordinator: Option<StatusResponse>,
     clusters: BTreeMap<String, (Count, Arc<StatusSnapshot>)>,
 }
 
 impl Watcher {
     async fn stream_to(mut self, to: mpsc::Sender<Result<StatusEvent, Problem>>) {
-        let mut any = self.shared.status_events.subscribe();
+        let mut updates = self.shared.status_events.subscribe();
         loop {
-            any.mark_unchanged();
-            let begun = Instant::now();
-            let news = self.changes().await;
+            updates.mark_unchanged();
+            let started = Instant::now();
+            let result = self.changes().await;
             let watchers = u32::try_from(self.shared.status_events.watchers()).unwrap_or(u32::MAX);
-            let pause = begun
+            let pause = started
                 .elapsed()
-                .saturating_mul(watchers.saturating_mul(PAUSE));
-            let pause = pause.max(TOGETHER);
-            let events: Vec<Result<StatusEvent, Problem>> = match news {
+                .saturating_mul(watchers.saturating_mul(PAUSE_FACTOR));
+            let pause = pause.max(BATCH_INTERVAL);
+            let events: Vec<Result<StatusEvent, Problem>> = match result {
                 Ok(events) => events.into_iter().map(Ok).collect(),
                 Err(problem) => vec![Err(problem)],
             };
@@ -79,10 +79,10 @@ impl Watcher {
             }
             let moved = async {
                 tokio::time::sleep(pause).await;
-                any.changed().await
+                updates.changed().await
             };
             tokio::select! {
-                // Never fails: the sender is held by what this holds.
+                // This cannot fail, because `self.shared` owns the sender.
                 _ = moved => {}
                 () = to.closed() => return,
             }
@@ -102,19 +102,19 @@ impl Watcher {
         }
         let counts = self.counts();
         self.clusters.retain(|cluster, _| {
-            let is_there = counts.contains_key(cluster);
-            if !is_there {
+            let exists = counts.contains_key(cluster);
+            if !exists {
                 events.push(StatusEvent {
                     cluster: cluster.clone(),
                     forgotten: true,
                     ..StatusEvent::default()
                 });
             }
-            is_there
+            exists
         });
         for (cluster, count) in counts {
-            let told = self.clusters.get(&cluster);
-            if told.is_some_and(|(of, _)| *of == count) {
+            let sent = self.clusters.get(&cluster);
+            if sent.is_some_and(|(of, _)| *of == count) {
                 continue;
             }
             let shared = &self.shared;
@@ -128,7 +128,7 @@ impl Watcher {
                 continue;
             };
             let none = StatusSnapshot::default();
-            let before = told.map_or(&none, |(_, look)| &**look);
+            let before = sent.map_or(&none, |(_, look)| &**look);
             events.extend(difference(&cluster, before, &look));
             self.clusters.insert(cluster, (count, look));
         }
@@ -142,10 +142,10 @@ impl Watcher {
     fn counts(&self) -> BTreeMap<String, Count> {
         let records = self.shared.store.revisions(&Prefix::all(Kind::Cluster));
 
-        let wanted = records
+        let watched = records
             .into_iter()
-            .filter(|(name, _)| self.wanted.is_empty() || *name == self.wanted);
-        wanted
+            .filter(|(name, _)| self.filter.is_empty() || *name == self.filter);
+        watched
             .map(|(name, revision)| {
                 let moved = self.shared.status_events.count(&name);
                 (name, (revision, moved))

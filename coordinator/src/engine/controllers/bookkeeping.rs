@@ -10,15 +10,15 @@ use quorate_planner::model::{ActiveOperation, Intent, NodeName, Rotation, Stage}
 use quorate_planner::operations::rotation;
 use quorate_proto::v1::Problem;
 
-/// What nodes show otherwise than the record has it. Returns whether that was changed.
+/// Updates the record's isolation state and its `dirty` and `may_hold` sets from the nodes' reports.
 pub async fn record_nodes(cx: &Context, view: &View) -> Result<bool, Problem> {
     let before = &view.record;
     let isolation = isolation::next(before, &view.intent, &view.agents);
     let mut dirty = before.dirty.clone();
-    // Before anything is ordered there: what that makes is not to be reset.
+    // Clear the flag before any order goes to the node, so that what the order creates is not reset.
     dirty.retain(|name| !view.facts.is_clean(&NodeName(name.clone())));
     let mut may_hold = before.may_hold.clone();
-    // Of a founder that has lost the cluster nobody learns whether others have joined it since the backup.
+    // Keep a bootstrap node that has lost its data: other nodes may have joined it since the backup, and it can no longer tell.
     let founder = before.founder.as_ref().filter(|_| before.founded);
     may_hold.retain(|name| {
         let known = view.facts.node(&NodeName(name.clone()));
@@ -37,7 +37,7 @@ pub async fn record_nodes(cx: &Context, view: &View) -> Result<bool, Problem> {
     Ok(true)
 }
 
-/// Returns whether the record was changed.
+/// Marks the cluster as formed once a control plane has joined.
 pub async fn record_formed(cx: &Context, view: &View) -> Result<bool, Problem> {
     if view.record.formed {
         return Ok(false);
@@ -54,7 +54,7 @@ pub async fn record_formed(cx: &Context, view: &View) -> Result<bool, Problem> {
 
 pub async fn record_caught_up(cx: &Context, view: &View) -> Result<bool, Problem> {
     let mut caught_up = rotation::caught_up(&view.facts, &view.intent);
-    caught_up.retain(|node| !serves_dropped(view, node));
+    caught_up.retain(|node| !serves_dropped_sans(view, node));
     if caught_up.is_empty() {
         return Ok(false);
     }
@@ -64,15 +64,15 @@ pub async fn record_caught_up(cx: &Context, view: &View) -> Result<bool, Problem
         cx.log(view, &node.0, "has caught up with the cluster's endpoint");
     }
     if record.behind.is_empty() {
-        // A repair that is under way has its own copy.
+        // A running repair has its own copy of these names.
         record.gone.clear();
     }
     cx.write(view, &record, "endpoint-caught-up").await?;
     Ok(true)
 }
 
-/// Whether a repair is yet to take names from this member that others have lost without it. One that was away only then lacks nothing else.
-fn serves_dropped(view: &View, node: &NodeName) -> bool {
+/// Whether this control plane still serves SANs that were dropped while it was unreachable. That may be its only difference.
+fn serves_dropped_sans(view: &View, node: &NodeName) -> bool {
     let record = &view.record;
     let member = view.intent.node(node).filter(|it| it.member);
     let Some(member) =

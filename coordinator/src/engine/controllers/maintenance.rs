@@ -9,7 +9,7 @@ use quorate_planner::model::{ActiveOperation, Time};
 use quorate_planner::operations::rotation;
 use quorate_proto::v1::Problem;
 
-/// Before what failed is begun by itself once more: it was tried three times then, and there are months for a certificate.
+/// The delay before a failed operation is started again. Its steps were already tried three times, and certificates have months left.
 const BACKOFF_MS: u64 = 60 * 60 * 1_000;
 
 #[derive(Default)]

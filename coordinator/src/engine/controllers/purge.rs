@@ -10,22 +10,22 @@ use quorate_proto::v1::{Problem, RemovalRequest};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Between two tries: what refuses it is mostly another operation.
-const AGAIN: Duration = Duration::from_secs(60);
-/// After it has failed, or somebody has cancelled it: long enough to change the policy in the cluster file, or to bring the machine back.
-/// Nothing else begins in the cluster while it is tried.
-const AFTER_TRY: Duration = Duration::from_secs(60 * 60);
+/// The delay after a refusal, which is usually caused by another operation.
+const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
+/// The delay after a failed or cancelled removal. It gives an operator time to change the policy or to bring the machine back, because no
+/// other operation can start during a removal.
+const RETRY_AFTER_FAILURE: Duration = Duration::from_secs(60 * 60);
 
-/// Until when it is not tried, and what was said when it was last refused.
+/// The time of the next attempt, and the last refusal that was logged.
 #[derive(Default)]
 pub struct Purge {
-    until: Option<Instant>,
-    said: String,
+    not_before: Option<Instant>,
+    last_refusal: String,
 }
 
 impl Purge {
     pub fn back_off(&mut self) {
-        self.until = Some(Instant::now() + AFTER_TRY);
+        self.not_before = Some(Instant::now() + RETRY_AFTER_FAILURE);
     }
 
     pub async fn run(
@@ -34,8 +34,8 @@ impl Purge {
         view: &View,
         node: &NodeName,
     ) -> Result<(), Problem> {
-        let late = self.until.is_none_or(|it| Instant::now() >= it);
-        if view.operation.is_some() || !late {
+        let is_due = self.not_before.is_none_or(|it| Instant::now() >= it);
+        if view.operation.is_some() || !is_due {
             return Ok(());
         }
         let request = RemovalRequest {
@@ -47,16 +47,17 @@ impl Purge {
             *self = Purge::default();
             return Ok(());
         };
-        self.until = Some(Instant::now() + AGAIN);
-        let said = format!(
-            "{}: {node} is not removed: {}",
+        self.not_before = Some(Instant::now() + RETRY_AFTER_REFUSAL);
+        let refusal = format!(
+            "{}: {node} was not removed: {}",
             view.record.name, problem.what
         );
-        if said != self.said {
-            tracing::warn!(cluster = %view.record.name, %node, %problem, "a dead node is not removed");
-            let audit = Transaction::new().audit(COORDINATOR, "node-remove-refused", said.clone());
+        if refusal != self.last_refusal {
+            tracing::warn!(cluster = %view.record.name, %node, %problem, "the removal of a dead node was refused");
+            let audit =
+                Transaction::new().audit(COORDINATOR, "node-remove-refused", refusal.clone());
             admission.shared.commit(audit).await?;
-            self.said = said;
+            self.last_refusal = refusal;
         }
         Ok(())
     }

@@ -9,38 +9,38 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// How often it is looked whether one is due; the shortest interval between two is ten minutes.
-const LOOK: Duration = Duration::from_secs(30);
-/// Before the same node is asked again: what failed once fails for longer than a moment, and another member takes its part meanwhile.
-const AGAIN_MS: u64 = 5 * 60 * 1_000;
-/// Clusters whose snapshots are taken at the same time.
-const CLUSTERS_AT_ONCE: usize = 16;
+/// How often the schedule is checked. The shortest interval between snapshots is ten minutes.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// The delay before the same node is asked again. Failures tend to persist, and another member takes the snapshot meanwhile.
+const RETRY_MS: u64 = 5 * 60 * 1_000;
+/// How many clusters take snapshots concurrently.
+const MAX_CONCURRENT_CLUSTERS: usize = 16;
 
-/// A node that was asked, or is being asked.
+/// A recent or running snapshot request to one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Request {
     at_ms: u64,
     failed: bool,
 }
 
-/// By cluster and node.
+/// Keyed by cluster and node.
 type RecentRequests = BTreeMap<(String, String), Request>;
 
-type Taken = (String, Vec<(String, Result<SnapshotInfo, Problem>)>);
+type ClusterResults = (String, Vec<(String, Result<SnapshotInfo, Problem>)>);
 
-/// Of all clusters; runs until the engine stops.
+/// Runs the schedules of all clusters until the engine stops.
 pub async fn run(shared: Arc<Shared>) {
-    let mut tick = tokio::time::interval(LOOK);
+    let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut recent = RecentRequests::new();
-    let mut taking: JoinSet<Taken> = JoinSet::new();
+    let mut tasks: JoinSet<ClusterResults> = JoinSet::new();
     loop {
         tick.tick().await;
-        while let Some(Ok((cluster, results))) = taking.try_join_next() {
-            note(&mut recent, &cluster, &results);
+        while let Some(Ok((cluster, results))) = tasks.try_join_next() {
+            record_failures(&mut recent, &cluster, &results);
         }
         let now_ms = shared.now_ms();
-        recent.retain(|_, asked| now_ms.saturating_sub(asked.at_ms) < AGAIN_MS);
+        recent.retain(|_, request| now_ms.saturating_sub(request.at_ms) < RETRY_MS);
         for record in shared
             .cached_clusters()
             .into_iter()
@@ -49,7 +49,7 @@ pub async fn run(shared: Arc<Shared>) {
             let Some(every) = record.spec.snapshots.every_seconds else {
                 continue;
             };
-            if taking.len() >= CLUSTERS_AT_ONCE || at_work(&shared, &record) {
+            if tasks.len() >= MAX_CONCURRENT_CLUSTERS || at_work(&shared, &record) {
                 continue;
             }
             let members =
@@ -59,15 +59,15 @@ pub async fn run(shared: Arc<Shared>) {
                 continue;
             }
             for node in &nodes {
-                let asked = Request {
+                let request = Request {
                     at_ms: now_ms,
                     failed: false,
                 };
-                recent.insert((record.name.clone(), node.clone()), asked);
+                recent.insert((record.name.clone(), node.clone()), request);
             }
             let shared = Arc::clone(&shared);
             let snapshot = shared.new_id().to_string();
-            taking.spawn(async move {
+            tasks.spawn(async move {
                 let results = take(&shared, &record, &snapshot, nodes).await;
                 (record.name.clone(), results)
             });
@@ -75,7 +75,7 @@ pub async fn run(shared: Arc<Shared>) {
     }
 }
 
-fn note(
+fn record_failures(
     recent: &mut RecentRequests,
     cluster: &str,
     results: &[(String, Result<SnapshotInfo, Problem>)],
@@ -84,14 +84,14 @@ fn note(
         let Err(problem) = result else {
             continue;
         };
-        tracing::warn!(cluster, node, %problem, "no snapshot; another member is asked");
-        if let Some(asked) = recent.get_mut(&(cluster.to_owned(), node.clone())) {
-            asked.failed = true;
+        tracing::warn!(cluster, node, %problem, "snapshot failed; trying another member");
+        if let Some(request) = recent.get_mut(&(cluster.to_owned(), node.clone())) {
+            request.failed = true;
         }
     }
 }
 
-/// Who was asked counts as one that holds it, until it is known to have failed; then others are asked.
+/// Counts a member with a recent request as holding a snapshot. If the request failed, the member is skipped.
 fn with_requests(
     mut members: Vec<MemberView>,
     recent: &RecentRequests,
@@ -100,8 +100,8 @@ fn with_requests(
     for member in &mut members {
         match recent.get(&(cluster.to_owned(), member.node.clone())) {
             None => {}
-            Some(asked) if asked.failed => member.able = false,
-            Some(asked) => member.newest_ms = member.newest_ms.max(Some(asked.at_ms)),
+            Some(request) if request.failed => member.able = false,
+            Some(request) => member.newest_ms = member.newest_ms.max(Some(request.at_ms)),
         }
     }
     members
@@ -111,9 +111,9 @@ fn with_requests(
 mod tests {
     use super::*;
 
-    /// One of the two cannot: the third is asked in its place, and nobody else while that one is at it.
+    /// When one of two members fails, the third is asked instead, and no other request is made while it runs.
     #[test]
-    fn another_member_takes_what_one_could_not() {
+    fn a_failed_snapshot_is_retried_on_another_member() {
         const NOW: u64 = 1_000_000_000;
         let member = |node: &str| MemberView {
             node: node.to_owned(),
@@ -126,18 +126,21 @@ mod tests {
             let members = with_requests(["a", "b", "c"].map(member).into(), recent, "prod");
             let nodes = due(&members, 3_600_000, now_ms);
             for node in &nodes {
-                let asked = Request {
+                let request = Request {
                     at_ms: now_ms,
                     failed: false,
                 };
-                recent.insert(("prod".to_owned(), node.clone()), asked);
+                recent.insert(("prod".to_owned(), node.clone()), request);
             }
             nodes
         };
         assert_eq!(ask(&mut recent, NOW), ["b", "c"]);
-        assert!(ask(&mut recent, NOW + 1).is_empty(), "they are at it");
+        assert!(
+            ask(&mut recent, NOW + 1).is_empty(),
+            "both requests are running"
+        );
         let failed = Err(Problem::new("disk-full", "no space left"));
-        note(&mut recent, "prod", &[("c".to_owned(), failed)]);
+        record_failures(&mut recent, "prod", &[("c".to_owned(), failed)]);
         assert_eq!(ask(&mut recent, NOW + 2), ["a"]);
         assert!(ask(&mut recent, NOW + 3).is_empty());
     }

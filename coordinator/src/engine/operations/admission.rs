@@ -46,15 +46,17 @@ impl Admission<'_> {
         }
         if let Some(operation) = &entry.value.operation {
             let next = format!(
-                "quorate operation watch {operation}, then ask again; to give it up: quorate operation cancel {operation}"
+                "wait for it with quorate operation watch {operation}, then retry; to cancel it: quorate operation cancel {operation}"
             );
-            return Err(busy(&entry.value, "an operation is under way").next(next));
+            return Err(busy(&entry.value, "another operation is in progress").next(next));
         }
         let joins =
             |it: &SlotRecord| it.change.kind == ChangeKind::Join && it.change.node.0 == joiner;
         if self.shared.slot(name)?.is_some_and(|slot| !joins(&slot)) {
-            return Err(busy(&entry.value, "a membership change is under way")
-                .next(format!("quorate status {name}, then ask again")));
+            return Err(
+                busy(&entry.value, "an etcd membership change is in progress")
+                    .next(format!("retry when it has finished: quorate status {name}")),
+            );
         }
         if entry.value.founder.is_none() {
             return Err(refusals::unformed(name));
@@ -62,34 +64,35 @@ impl Admission<'_> {
         Ok(entry)
     }
 
-    /// `known`: the record's revision in the store; none if it is new. An older operation of the cluster is superseded.
+    /// Stores a new operation, which supersedes the cluster's previous one. `expected` is the record's store revision, or `None` for a new
+    /// cluster.
     pub async fn begin(
         &self,
         kind: OperationKind,
         mut record: ClusterRecord,
-        known: Option<Revision>,
+        expected: Option<Revision>,
         transaction: Transaction,
     ) -> Result<ApplyResponse, Problem> {
         let shared = self.shared;
         let key = Key::cluster(&record.name);
         let operation = new(shared, self.caller, kind, &record);
-        let mut transaction = match known {
+        let mut transaction = match expected {
             None => transaction.absent(key.clone()),
             Some(revision) => transaction.unchanged(key.clone(), revision),
         };
-        let older = match record.operation.take() {
+        let previous = match record.operation.take() {
             Some(id) => shared.operation(&id)?,
             None => None,
         };
-        let older = older.map(|it| {
+        let previous = previous.map(|it| {
             let state = match it.cancelled_by {
                 Some(_) => OperationState::Cancelled,
                 None => OperationState::Superseded,
             };
             it.ended(state, operation.started_ms)
         });
-        if let Some(older) = &older {
-            transaction = transaction.put(Key::operation(&older.id), older);
+        if let Some(previous) = &previous {
+            transaction = transaction.put(Key::operation(&previous.id), previous);
         }
         record.revision += 1;
         record.operation = Some(operation.id.clone());
@@ -101,14 +104,14 @@ impl Admission<'_> {
             .put(key, &record)
             .put(Key::operation(&operation.id), &operation)
             .audit(self.caller, &operation.kind.to_string(), detail);
-        // Also here, as an operation may end by being superseded.
+        // Prune here too, because an operation can end by being superseded.
         let transaction = history::prune_operations(&shared.store, transaction)?;
         let written = shared.store.submit(transaction).await.map_err(stored)?;
-        let (told, taken) = oneshot::channel();
-        let taking = after_commit(Arc::clone(shared), written, record, older, self.notify);
-        // Not in the call's own task: a caller that leaves does not take the commit back, and somebody has to start the loop.
-        shared.spawn(async move { drop(told.send(taking.await)) });
-        taken
+        let (sender, receiver) = oneshot::channel();
+        let committed = after_commit(Arc::clone(shared), written, record, previous, self.notify);
+        // Use a separate task: the commit stands even if the caller disconnects, so the loop must still be notified.
+        shared.spawn(async move { drop(sender.send(committed.await)) });
+        receiver
             .await
             .unwrap_or_else(|_| Err(stored(StoreError::Closed)))?;
         Ok(running(operation.id))
@@ -134,13 +137,13 @@ async fn after_commit(
     shared: Arc<Shared>,
     written: impl Future<Output = Result<Revision, StoreError>>,
     record: ClusterRecord,
-    older: Option<OperationRecord>,
+    previous: Option<OperationRecord>,
     notify: Notify,
 ) -> Result<(), Problem> {
     let revision = written.await.map_err(stored)?;
     let record = shared.cache.insert(record, revision).record;
-    if let Some(older) = older {
-        shared.operation_events.end(&older.id);
+    if let Some(previous) = previous {
+        shared.operation_events.end(&previous.id);
     }
     notify(&shared, &record.name);
     Ok(())

@@ -10,9 +10,9 @@ use quorate_proto::v1::*;
 /// Predicts the stages that lead to the desired state, and the quorum after each membership change.
 pub fn predict(record: &ClusterRecord, seen: &Observation) -> (Vec<PlanStage>, Vec<QuorumEffect>) {
     let stages = predict::unroll(&seen.facts, &seen.intent, seen.now);
-    let shown = stages.iter().map(|stage| wire_stage(stage, record));
+    let converted = stages.iter().map(|stage| wire_stage(stage, record));
     (
-        shown.collect(),
+        converted.collect(),
         quorum_effects(seen.facts.voters(), &stages),
     )
 }
@@ -25,7 +25,7 @@ fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {
     for stage in stages {
         if let (Some(voters), Some(step)) = (stage.voters, &stage.membership) {
             let (_, subject) = step.nodes();
-            let word = match step {
+            let change_text = match step {
                 MembershipStep::Remove { .. } => "is removed",
                 MembershipStep::Recover { .. } => "is the only member",
                 MembershipStep::Found { .. }
@@ -33,7 +33,7 @@ fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {
                 | MembershipStep::Start { .. }
                 | MembershipStep::Promote { .. } => "votes",
             };
-            effects.push(quorum_effect(format!("{subject} {word}"), voters));
+            effects.push(quorum_effect(format!("{subject} {change_text}"), voters));
         }
     }
     effects
@@ -62,7 +62,7 @@ pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
     let mut steps: Vec<PlanStep> = stage
         .side
         .iter()
-        .map(|step| wire_side(step, record))
+        .map(|step| wire_step(step, record))
         .collect();
     if let Some(step) = &stage.membership {
         let (on, subject) = step.nodes();
@@ -81,7 +81,7 @@ pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
     PlanStage { steps }
 }
 
-fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
+fn wire_step(step: &SideStep, record: &ClusterRecord) -> PlanStep {
     let (_, subject) = step.nodes();
     let what = step.kind().properties().description;
     #[expect(clippy::wildcard_enum_match_arm, reason = "most steps have no details")]
@@ -95,7 +95,7 @@ fn wire_side(step: &SideStep, record: &ClusterRecord) -> PlanStep {
             format!("{what}: {}", packages.unwrap_or_default())
         }
         SideStep::ConfigureBalancer { members, .. } if members.is_empty() => {
-            format!("{what}: no member yet")
+            format!("{what}: no backends yet")
         }
         SideStep::ConfigureBalancer { members: nodes, .. }
         | SideStep::RestartProxies { nodes, .. } => {

@@ -5,7 +5,7 @@ use crate::engine::state::ClusterRecord;
 use crate::spec::Spec;
 use quorate_proto::v1::Problem;
 
-/// The code that the command line has an exit code of its own for.
+/// The CLI maps this code to its own exit code.
 pub const QUORUM: &str = "refused-quorum-loss";
 
 pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
@@ -13,10 +13,10 @@ pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
 }
 
 pub fn unformed(cluster: &str) -> Problem {
-    Problem::new("refused-unformed", format!("{cluster} is not formed yet"))
+    Problem::new("refused-unformed", format!("{cluster} is not bootstrapped yet"))
         .at(cluster)
         .next(format!(
-            "quorate apply -f FILE; if a machine that it waits for is gone for good: quorate cluster forget {cluster} --reset, \
+            "quorate apply -f FILE; if a machine that it waits for will not come back: quorate cluster forget {cluster} --reset, \
              then apply a file without it"
         ))
 }
@@ -28,16 +28,16 @@ pub fn taken_nodes(shared: &Shared, spec: &Spec) -> Vec<Problem> {
         (*other != *spec.cluster.name).then(|| {
             Problem::new(
                 "refused-taken",
-                format!("{name} is part of the cluster {other}"),
+                format!("{name} already belongs to the cluster {other}"),
             )
             .at("cluster file, nodes")
-            .next("name another machine")
+            .next("use another machine")
         })
     });
     taken.collect()
 }
 
-/// One problem that carries all of them.
+/// Combines several problems into one.
 pub fn combine(mut problems: Vec<Problem>) -> Problem {
     if problems.len() == 1 {
         return problems.remove(0);
@@ -47,10 +47,10 @@ pub fn combine(mut problems: Vec<Problem>) -> Problem {
         .map(|p| format!("- {}: {}", p.r#where, p.what))
         .collect();
     let code = problems.first().map(|p| p.code.clone()).unwrap_or_default();
-    Problem::new(&code, format!("{} things are wrong", problems.len()))
+    Problem::new(&code, format!("found {} problems", problems.len()))
         .at("cluster file")
         .because(lines.join("\n         "))
-        .next("quorate plan -f FILE shows each with its next step")
+        .next("quorate plan -f FILE shows each problem with its next step")
 }
 
 /// Fails if there is any refusal.

@@ -21,20 +21,22 @@ use quorate_proto::v1::Problem;
 #[tonic::async_trait]
 impl Operation for Leaving {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
-        let (name, node, again) = (&record.name, &self.node, command::resume(self));
-        let off = match record.operation.as_ref().filter(|_| !self.serves_no_more()) {
-            Some(id) => format!("\nor let it stay: quorate operation cancel {id}"),
+        let (name, node, resume_command) = (&record.name, &self.node, command::resume(self));
+        let cancel_hint = match record.operation.as_ref().filter(|_| !self.serves_no_more()) {
+            Some(id) => format!("\nor keep the node: quorate operation cancel {id}"),
             None => String::new(),
         };
-        let problem = busy(record, &format!("{node} is leaving the cluster"));
-        Some(problem.next(format!("quorate status {name}; go on with: {again}{off}")))
+        let problem = busy(record, &format!("{node} is being removed from the cluster"));
+        Some(problem.next(format!(
+            "quorate status {name}; to continue: {resume_command}{cancel_hint}"
+        )))
     }
 
     fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
-        let again = command::resume(self);
+        let resume_command = command::resume(self);
         self.serves_no_more().then(|| CancelRefusal {
-            cause: format!("{} serves no more, and can only leave", self.node),
-            next: format!("go on with: {again}; if the machine is gone for good: {again} --dead"),
+            cause: format!("{} has stopped serving, so its removal must be completed", self.node),
+            next: format!("to continue: {resume_command}; if the machine will not come back: {resume_command} --dead"),
         })
     }
 
@@ -46,7 +48,7 @@ impl Operation for Leaving {
         let node = &self.node;
         let drain = view.facts.trouble(StepKind::Drain, node);
         if self.drained || drain.is_some_and(|it| it.permanent) {
-            let hint = format!("so that {node} takes pods again: kubectl uncordon {node}");
+            let hint = format!("{node} is still cordoned: kubectl uncordon {node}");
             return OnFailure::DiscardWithHint(hint);
         }
         OnFailure::Discard

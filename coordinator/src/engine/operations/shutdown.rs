@@ -26,18 +26,18 @@ impl Operation for Shutdown {
             ),
             Wanted::Running => (
                 "the cluster is being started",
-                format!("quorate status {name} shows what it waits for"),
+                format!("see its progress: quorate status {name}"),
             ),
             Wanted::Forgotten => (
                 "the cluster is being forgotten",
                 format!(
-                    "quorate status {name} shows what it waits for; go on with: quorate cluster forget {name}"
+                    "see its progress: quorate status {name}; to continue: quorate cluster forget {name}"
                 ),
             ),
         };
         let since = crate::clock::rfc3339(i64::try_from(self.since.0).unwrap_or_default());
         Some(
-            Problem::new("refused-stopped", format!("{what} since {since}"))
+            Problem::new("refused-stopped", format!("{what} (since {since})"))
                 .at(name.clone())
                 .next(next),
         )
@@ -46,15 +46,15 @@ impl Operation for Shutdown {
     fn cancel_refusal(&self, name: &str) -> Option<CancelRefusal> {
         let (cause, next) = match self.wanted {
             Wanted::Stopped => (
-                "nodes are stopped already, and stay so until the cluster is started",
+                "some nodes are already stopped, and stay stopped until the cluster is started",
                 format!("quorate cluster start {name}"),
             ),
             Wanted::Running => (
-                "nodes run already, and stay so until the cluster is stopped",
+                "some nodes are already running, and keep running until the cluster is stopped",
                 format!("quorate cluster stop {name}"),
             ),
             Wanted::Forgotten => (
-                "what is forgotten or reset does not come back",
+                "forgetting a cluster and resetting its machines cannot be undone",
                 format!("to leave the other machines as they are: quorate cluster forget {name}"),
             ),
         };

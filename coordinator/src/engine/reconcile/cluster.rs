@@ -20,23 +20,23 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio::time::error::Elapsed;
 
-/// Events that wait for one loop: every node of the largest cluster may answer at once, and whoever finds no room holds up what comes
-/// for other clusters. Room is made only for what is there.
-const INBOX: usize = 16_384;
-/// A round looks at all nodes, and each of them reports twice a second at work: with a thousand, a round a report would be all that
-/// a processor does. Nobody sees a twentieth of a second.
-const REPORTS_TOGETHER: Duration = Duration::from_millis(50);
-/// Times that a round looked and decided for, between it and the next: rounds are a fifth of the time at most while results come, as each
-/// may make the next step possible, and a tenth while there are only reports.
+/// The capacity of a loop's inbox. Every node of the largest cluster may answer at once, and a full inbox blocks the events of other
+/// clusters. Memory is allocated only for queued events.
+const INBOX_CAPACITY: usize = 16_384;
+/// Reports within this interval share one round. A round reads every node, and each reports twice a second during an operation, so a round
+/// per report would saturate a core at a thousand nodes.
+const REPORT_BATCH_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause between rounds, as a multiple of a round's duration. Rounds take at most 20% of the time while results arrive, since each may
+/// unblock a step, and 10% while only reports arrive.
 const PAUSE_FOR_RESULTS: u32 = 4;
 const PAUSE_FOR_REPORTS: u32 = 9;
-/// Silence makes no event: with a policy for dead nodes it is looked for.
-const LOOK_CLOSELY_MS: u32 = 1_000;
-/// Before a loop that panicked begins anew: what brought it to that may still be there.
-const AFTER_PANIC: Duration = Duration::from_secs(10);
+/// A silent agent produces no event, so the loop polls at this interval if a dead node policy is set.
+const DEAD_NODE_POLL_MS: u32 = 1_000;
+/// The delay before a loop restarts after a panic, because the cause may persist.
+const RESTART_DELAY: Duration = Duration::from_secs(10);
 
-/// When the next round may come. Rounds take as long as a cluster is large: of a small one nobody notices the pause, and a large one does
-/// not live for its rounds.
+/// The earliest time of the next round. The pause grows with the cluster: it is negligible for a small one, and limits the processor time
+/// of a large one.
 struct NextRound {
     results: Instant,
     reports: Instant,
@@ -50,9 +50,9 @@ struct ClusterLoop {
     fetched: Vec<Fetched>,
 }
 
-/// Starts the loop of a cluster unless it runs.
+/// Starts the cluster's loop, or wakes it if it is already running.
 pub fn start(shared: &Arc<Shared>, cluster: &str) {
-    let (inbox, events) = mpsc::channel(INBOX);
+    let (inbox, events) = mpsc::channel(INBOX_CAPACITY);
     if !shared.register(cluster, inbox.clone()) {
         return shared.wake(cluster);
     }
@@ -69,51 +69,52 @@ pub fn start(shared: &Arc<Shared>, cluster: &str) {
     ));
 }
 
-/// After a panic another loop goes on from what is on disk.
+/// After a panic, a new loop resumes from the stored state.
 async fn restart_on_panic(
     shared: Arc<Shared>,
     cluster: String,
     run: impl Future<Output = ()> + Send,
 ) {
-    if !panics::ends(run).await {
-        tracing::error!(%cluster, "the cluster's loop panicked, and begins anew: please report it");
-        tokio::time::sleep(AFTER_PANIC).await;
+    if !panics::completes(run).await {
+        tracing::error!(%cluster, "the cluster's reconcile loop panicked and will restart; please report this bug");
+        tokio::time::sleep(RESTART_DELAY).await;
         start(&shared, &cluster);
     }
 }
 
 impl ClusterLoop {
-    /// What is needed for a moment only is boxed: there may be a thousand of these tasks, at rest.
+    /// Short-lived futures are boxed to keep the task small, because there may be a thousand idle loops.
     async fn run(mut self, mut events: mpsc::Receiver<LoopEvent>) {
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             if let Err(problem) = Box::pin(self.reconciler.reconcile()).await {
                 tracing::error!(cluster = %self.reconciler.cx.cluster, "round failed: {problem}");
             }
-            METERS.round(begun.elapsed());
+            METERS.round(started.elapsed());
             let cx = &self.reconciler.cx;
             cx.shared.status_events.moved(&cx.cluster);
             if cx.shared.retire(&cx.cluster) {
                 return;
             }
             let now = Instant::now();
-            let rest = NextRound {
+            let next_round = NextRound {
                 results: now + self.reconciler.busy * PAUSE_FOR_RESULTS,
-                reports: now + (self.reconciler.busy * PAUSE_FOR_REPORTS).max(REPORTS_TOGETHER),
+                reports: now
+                    + (self.reconciler.busy * PAUSE_FOR_REPORTS).max(REPORT_BATCH_INTERVAL),
             };
             match self.wait(&mut events, now).await {
                 Ok(None) => return,
-                Ok(Some(event)) => self.gather(event, &mut events, &rest).await,
+                Ok(Some(event)) => self.gather(event, &mut events, &next_round).await,
                 Err(_) => {}
             }
             while let Ok(event) = events.try_recv() {
-                self.take(event).await;
+                self.handle_event(event).await;
             }
             self.write_results().await;
         }
     }
 
-    /// For an event that is to be looked at, or until it is time to look without one.
+    /// Waits for the next event, or until a round is due without one.
     async fn wait(
         &mut self,
         events: &mut mpsc::Receiver<LoopEvent>,
@@ -123,24 +124,24 @@ impl ClusterLoop {
         let pause = if at_work {
             REPORT_AT_WORK_MS
         } else if self.reconciler.cx.pacer.handles_dead_nodes {
-            LOOK_CLOSELY_MS
+            DEAD_NODE_POLL_MS
         } else {
             REPORT_AT_REST_MS
         };
         let pause = Duration::from_millis(pause.into());
         let latest = from + Duration::from_millis(REPORT_AT_REST_MS.into());
-        let heeds_all = at_work || self.reconciler.cx.pacer.has_suspects;
+        let never_skip = at_work || self.reconciler.cx.pacer.has_suspects;
         let mut until = from + pause;
         loop {
-            let came = tokio::time::timeout_at(until, events.recv()).await;
-            if came.is_ok() || heeds_all || until >= latest || !self.all_agents_responsive() {
-                return came;
+            let received = tokio::time::timeout_at(until, events.recv()).await;
+            if received.is_ok() || never_skip || until >= latest || !self.all_agents_responsive() {
+                return received;
             }
             until += pause;
         }
     }
 
-    /// A round costs ten times as much, and would find nobody who has fallen silent.
+    /// Lets the loop skip a round that would find no silent agent and cost ten times as much as this check.
     fn all_agents_responsive(&mut self) -> bool {
         let Ok(Some(durable)) = self.reconciler.cx.read_records() else {
             return false;
@@ -151,20 +152,20 @@ impl ClusterLoop {
         agents.all(|agent| agent.connected && silent_ms(agent) < dead::SUSPECT_MS)
     }
 
-    /// Reports of many nodes are looked at together; a result ends the waiting earlier.
+    /// Batches the reports of many nodes into one round. A result shortens the wait.
     async fn gather(
         &mut self,
         first: LoopEvent,
         events: &mut mpsc::Receiver<LoopEvent>,
-        rest: &NextRound,
+        next_round: &NextRound,
     ) {
-        let mut until = rest.reports;
+        let mut until = next_round.reports;
         let mut next = Some(first);
         while let Some(event) = next {
             if !event.may_wait() {
-                until = rest.results;
+                until = next_round.results;
             }
-            self.take(event).await;
+            self.handle_event(event).await;
             if Instant::now() >= until {
                 return;
             }
@@ -181,20 +182,21 @@ impl ClusterLoop {
 
     async fn write_results(&mut self) {
         let cx = &mut self.reconciler.cx;
-        let came = std::mem::take(&mut self.results);
-        let recorded =
-            results::record_all(cx, came, |it, order| operations::of(it).after_step(order));
+        let received = std::mem::take(&mut self.results);
+        let recorded = results::record_all(cx, received, |it, order| {
+            operations::of(it).after_step(order)
+        });
         if let Err(problem) = Box::pin(recorded).await {
-            tracing::error!(cluster = %cx.cluster, "results were not written: {problem}");
+            tracing::error!(cluster = %cx.cluster, "failed to record order results: {problem}");
         }
-        let given = std::mem::take(&mut self.fetched);
-        if let Err(problem) = Box::pin(prerequisites::send_orders(cx, given)).await {
-            tracing::error!(cluster = %cx.cluster, "joins did not begin: {problem}");
+        let prefetched = std::mem::take(&mut self.fetched);
+        if let Err(problem) = Box::pin(prerequisites::send_orders(cx, prefetched)).await {
+            tracing::error!(cluster = %cx.cluster, "failed to start joins: {problem}");
         }
     }
 
-    /// Results are collected; whatever looks at what they change comes after them.
-    async fn take(&mut self, event: LoopEvent) {
+    /// Queues results for a batched write, and flushes them before any event that depends on them.
+    async fn handle_event(&mut self, event: LoopEvent) {
         if self.results.len() >= RESULTS_TOGETHER || event.needs_recorded_results() {
             self.write_results().await;
         }
@@ -208,7 +210,7 @@ impl ClusterLoop {
             }
             LoopEvent::Progress(node, progress) => {
                 if let Err(problem) = Box::pin(order_progressed(cx, &node, progress)).await {
-                    tracing::error!(cluster = %cx.cluster, "event failed: {problem}");
+                    tracing::error!(cluster = %cx.cluster, "failed to record order progress: {problem}");
                 }
             }
             LoopEvent::Done(node, done, at_ms, share) => self.results.push(ReceivedResult {

@@ -9,11 +9,11 @@ use quorate_planner::round::Round;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 
-/// Nodes that a failed operation names: thousands may lack the same package.
+/// The most nodes that an error names. Thousands may fail for the same reason.
 pub const NAMED: usize = 20;
 
 pub enum Failure<'a> {
-    /// By this caller.
+    /// Holds the caller who cancelled the operation.
     Cancelled(&'a str),
     /// The steps on these nodes are not retried any more.
     Stuck(&'a [NodeName]),
@@ -35,9 +35,11 @@ pub async fn fail(cx: &mut Context, view: &View, failure: Failure<'_>) -> Result
             }
         });
     let (state, mut problem) = match failure {
-        Failure::Cancelled(who) => (OperationState::Cancelled, cancelled(view, &record, who)),
+        Failure::Cancelled(caller) => (OperationState::Cancelled, cancelled(view, &record, caller)),
         Failure::Stuck(nodes) => (OperationState::Failed, stuck(view, nodes)),
-        Failure::DeadlineExceeded(round) => (OperationState::Failed, waited(view, round)),
+        Failure::DeadlineExceeded(round) => {
+            (OperationState::Failed, deadline_exceeded(view, round))
+        }
     };
     if let Some(hint) = hint {
         problem.next = format!("{hint}\n{}", problem.next);
@@ -45,15 +47,15 @@ pub async fn fail(cx: &mut Context, view: &View, failure: Failure<'_>) -> Result
     completion::end(cx, view, record, state, Some(problem)).await
 }
 
-/// Which nodes keep it from going on, and why.
+/// The error that names the failed nodes and their causes.
 fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
     let named = &nodes[..nodes.len().min(NAMED)];
     let each = nodes.iter().map(|node| {
-        let why = match view.facts.failed(node) {
+        let cause = match view.facts.failed(node) {
             Some(trouble) => trouble.last_error.clone(),
             None => view.facts.node(node).preflight_fatal.join("; "),
         };
-        format!("{node}: {why}")
+        format!("{node}: {cause}")
     });
     let names: Vec<&str> = named.iter().map(|it| it.0.as_str()).collect();
     Problem::new(
@@ -65,8 +67,8 @@ fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
     .next(next_step(&view.record))
 }
 
-/// What the operation waited for.
-fn waited(view: &View, round: &Round) -> Problem {
+/// The error that lists what the operation was waiting for.
+fn deadline_exceeded(view: &View, round: &Round) -> Problem {
     let mut nodes = Vec::new();
     let mut reasons = BTreeSet::new();
     for (node, progress) in &round.progress {
@@ -79,20 +81,23 @@ fn waited(view: &View, round: &Round) -> Problem {
     }
 
     nodes.truncate(NAMED);
-    Problem::new("operation-waited", "nothing has moved for too long")
-        .at(nodes.join(", "))
-        .because(causes(reasons.into_iter()))
-        .next(format!(
-            "{}\na machine that is gone for good: quorate node remove NAME --dead",
-            next_step(&view.record)
-        ))
+    Problem::new(
+        "operation-waited",
+        "the operation made no progress before its deadline",
+    )
+    .at(nodes.join(", "))
+    .because(causes(reasons.into_iter()))
+    .next(format!(
+        "{}\nif a machine will not come back: quorate node remove NAME --dead",
+        next_step(&view.record)
+    ))
 }
 
-/// On an operator's word, with what is left to do for somebody.
-fn cancelled(view: &View, after: &ClusterRecord, who: &str) -> Problem {
+/// The error for a cancelled operation, with the steps that it left unfinished.
+fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
     let next = match conflict_after(after) {
         Some(problem) => problem.next,
-        None => "finished steps stay, and are not repeated if it is asked for again\na node that is not to join after all: quorate node remove NAME"
+        None => "finished steps are kept, and are not repeated if you run the command again\nto remove a node that should no longer join: quorate node remove NAME"
             .to_owned(),
     };
     let stopped = view.facts.troubles.iter().filter(|it| it.permanent);
@@ -103,18 +108,19 @@ fn cancelled(view: &View, after: &ClusterRecord, who: &str) -> Problem {
             it.kind.properties().description
         )
     });
-    Problem::new("operation-cancelled", format!("cancelled by {who}"))
+    Problem::new("operation-cancelled", format!("cancelled by {caller}"))
         .at(view.record.name.clone())
         .because(stopped.take(NAMED).collect::<Vec<_>>().join("\n         "))
         .next(next)
 }
 
-/// How the operator goes on after an operation that failed.
+/// The next step after a failed operation.
 fn next_step(record: &ClusterRecord) -> String {
     match conflict_after(record) {
-        Some(problem) => format!("correct what is named, then: {}", problem.next),
-        None => "correct what is named, then apply the file again; finished steps are not repeated"
-            .to_owned(),
+        Some(problem) => format!("fix the cause, then: {}", problem.next),
+        None => {
+            "fix the cause, then apply the file again; finished steps are not repeated".to_owned()
+        }
     }
 }
 

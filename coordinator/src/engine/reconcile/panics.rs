@@ -4,8 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::task::Poll;
 
-/// Returns whether the task ended in order. The panic itself is in the log by then.
-pub async fn ends(task: impl Future<Output = ()>) -> bool {
+/// Returns false if the task panicked. The panic hook has logged it by then.
+pub async fn completes(task: impl Future<Output = ()>) -> bool {
     let mut task = pin!(task);
     std::future::poll_fn(|context| {
         match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))) {

@@ -23,8 +23,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// A round that changed something is followed by another at once, at most this often before events are read again.
-const ROUNDS_AT_ONCE: usize = 8;
+/// A round that changes something is followed immediately by another, up to this many before events are read again.
+const MAX_CONSECUTIVE_ROUNDS: usize = 8;
 
 /// The state that the loop keeps between rounds.
 pub struct Reconciler {
@@ -52,11 +52,11 @@ impl Reconciler {
     /// Runs rounds until one changes nothing.
     pub async fn reconcile(&mut self) -> Result<(), Problem> {
         self.busy = Duration::ZERO;
-        for _ in 0..ROUNDS_AT_ONCE {
+        for _ in 0..MAX_CONSECUTIVE_ROUNDS {
             let cx = &mut self.cx;
-            let begun = Instant::now();
+            let started = Instant::now();
             let view = cx.observe()?;
-            self.busy += begun.elapsed();
+            self.busy += started.elapsed();
             let Some(mut view) = view else {
                 return Ok(());
             };
@@ -67,9 +67,9 @@ impl Reconciler {
             }
             cx.pacer.set_pace(&cx.shared, &view);
             failures::expire_lost_orders(cx, &mut view).await?;
-            let begun = Instant::now();
+            let started = Instant::now();
             let round = (cx.shared.decide)(&view.facts, &view.intent, view.now);
-            self.busy += begun.elapsed();
+            self.busy += started.elapsed();
             if !self.act(&view, &round).await? {
                 return Ok(());
             }
@@ -157,8 +157,8 @@ async fn record_observations(cx: &mut Context, view: &View) -> Result<bool, Prob
     bookkeeping::record_formed(cx, view).await
 }
 
-/// Without an operation a change under way is brought to its end, and what is left over is removed; nothing new begins. Of a cancelled one
-/// nothing begins at all: what it was to remove may look like something left over.
+/// Without an operation, a membership change may finish, but only the removal of a stale learner or an orphan may start. During a
+/// cancellation nothing starts, because the member that the operation was removing may look like one of those.
 fn allowed_membership(view: &View, membership: &Membership) -> bool {
     let Membership::Begin(change, _) = membership else {
         return true;
@@ -167,13 +167,13 @@ fn allowed_membership(view: &View, membership: &Membership) -> bool {
     view.may_start_steps() || (view.operation.is_none() && leftover.contains(&change.kind))
 }
 
-/// The node stays that was to leave, and what goes on at rest goes on for all others.
+/// Whether the step targets a node whose removal was cancelled. Steps that restart it, and steps on other nodes, still run.
 fn is_cancelled(view: &View, step: &SideStep) -> bool {
-    let brings_back = matches!(step, SideStep::StartNode { .. });
-    view.cancelled_by().is_some() && !brings_back && view.intent.is_leaving(step.nodes().1)
+    let restarts_node = matches!(step, SideStep::StartNode { .. });
+    view.cancelled_by().is_some() && !restarts_node && view.intent.is_leaving(step.nodes().1)
 }
 
-/// What all nodes do, whenever one has changed for longer than a moment.
+/// Sends the nodes' progress to the operation's watchers, skipping short-lived changes.
 fn report_progress(cx: &mut Context, view: &View, round: &Round) {
     let Some(operation) = &view.operation else {
         return;

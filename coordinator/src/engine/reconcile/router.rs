@@ -6,8 +6,8 @@ use crate::engine::shared::inbox::LoopEvent;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Events that wait for one loop, beyond which those are dropped that may be.
-const DROPPABLE: usize = 4_096;
+/// Wake-ups and progress events are dropped once this many events are queued for a loop.
+const DROP_THRESHOLD: usize = 4_096;
 
 pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<AgentEvent>>) {
     while let Some(event) = events.recv().await {
@@ -26,7 +26,7 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<Agent
             .cluster_of(&node)
             .and_then(|cluster| shared.inbox(&cluster))
         else {
-            // A result that no loop waits for: the node left its cluster. It need not be kept.
+            // The node is in no cluster, so no loop needs its result. Acknowledge it so that the agent can discard it.
             if let LoopEvent::Done(node, done, ..) = event {
                 let id = done.result.map(|r| r.id).unwrap_or_default();
                 shared.acknowledge(&node, &id);
@@ -35,8 +35,8 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<Agent
         };
         match event {
             LoopEvent::Wake | LoopEvent::Progress(..) => {
-                // The rest is kept for what has to be waited for, which holds up all other clusters.
-                if inbox.max_capacity() - inbox.capacity() < DROPPABLE {
+                // The remaining capacity is reserved for events that cannot be dropped, because waiting for room blocks all clusters.
+                if inbox.max_capacity() - inbox.capacity() < DROP_THRESHOLD {
                     let _ = inbox.try_send(event);
                 }
             }

@@ -1,4 +1,4 @@
-//! Operations that are cancelled, over a small world, in virtual time.
+//! Tests cancellation against fake nodes, in virtual time.
 
 use super::refusal;
 use crate::engine::agents::AgentEvent;
@@ -19,9 +19,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-const WHO: &str = "operator/test";
+const CALLER: &str = "operator/test";
 const TICK: Duration = Duration::from_millis(20);
-/// Whatever is to begin has begun by then.
+/// Long enough for any pending step to start.
 const QUIET: Duration = Duration::from_secs(60);
 
 fn file(members: usize) -> String {
@@ -33,7 +33,7 @@ fn file(members: usize) -> String {
     )
 }
 
-/// Of four machines so many are members.
+/// Bootstraps a cluster on the first `members` of four machines.
 async fn formed(members: usize) -> (Arc<World>, Arc<Engine>) {
     let world = World::new(&["n1", "n2", "n3", "n4"]);
     let engine = start(&world, &Arc::new(Store::in_memory()));
@@ -46,7 +46,7 @@ async fn cancel(engine: &Engine, operation: &str) -> Result<OperationInfo, Probl
     let request = CancelOperationRequest {
         id: operation.to_owned(),
     };
-    let answer = engine.cancel_operation(WHO, request).await?;
+    let answer = engine.cancel_operation(CALLER, request).await?;
     Ok(answer.operation.unwrap_or_default())
 }
 
@@ -57,20 +57,20 @@ fn ordered(world: &World, node: &str, kind: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_does_not_come_is_waited_for_no_more() {
+async fn cancel_stops_waiting_for_an_unreachable_node() {
     let (world, engine) = formed(3).await;
     world.state().nodes.get_mut("n4").expect("n4").dies_at = Some("install");
     let (operation, _) = apply(&engine, file(4)).await.expect("applied");
     until("n4 to die", || !world.state().nodes["n4"].alive).await;
     tokio::time::sleep(QUIET).await;
-    let told = world.now_ms();
-    let found = cancel(&engine, &operation).await.expect("taken");
+    let cancelled_ms = world.now_ms();
+    let found = cancel(&engine, &operation).await.expect("accepted");
     assert_eq!(found.state, "running");
     let problem = ends(&engine, &operation, "cancelled").await;
-    assert!(problem.what.contains(WHO), "{problem}");
-    assert!(world.now_ms() - told < 5_000, "it waited for n4");
+    assert!(problem.what.contains(CALLER), "{problem}");
+    assert!(world.now_ms() - cancelled_ms < 5_000, "it waited for n4");
 
-    // It comes after all, and is asked for nothing new.
+    // When n4 reconnects, it gets no new orders.
     world.state().nodes.get_mut("n4").expect("n4").alive = true;
     let events = world.state().events.clone().expect("events");
     let back = AgentEvent::Connected("n4".to_owned(), Default::default());
@@ -83,24 +83,24 @@ async fn a_machine_that_does_not_come_is_waited_for_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_join_that_holds_the_slot_is_finished_and_nobody_follows() {
+async fn cancel_completes_the_current_join_and_starts_no_other() {
     let (world, engine) = formed(2).await;
     let (operation, _) = apply(&engine, file(4)).await.expect("applied");
-    let held = || engine.shared.slot("c").expect("store").is_some();
-    until("a join", held).await;
+    let is_locked = || engine.shared.slot("c").expect("store").is_some();
+    until("a join", is_locked).await;
     for _ in 0..2 {
-        cancel(&engine, &operation).await.expect("taken");
+        cancel(&engine, &operation).await.expect("accepted");
     }
     ends(&engine, &operation, "cancelled").await;
-    assert!(!held(), "it ended before the join did");
+    assert!(!is_locked(), "it ended before the join did");
     assert_eq!(voters(&world).len(), 3);
     tokio::time::sleep(QUIET).await;
     assert_eq!(world.state().members.len(), 3, "another one was added");
 }
 
-/// Whenever the word comes.
+/// Cancels at each of many points in time.
 #[tokio::test(start_paused = true)]
-async fn nothing_of_it_goes_on_once_it_has_ended() {
+async fn no_order_is_sent_after_a_cancelled_operation_ends() {
     for tick in 0..40 {
         let (world, engine) = formed(2).await;
         let orders = || {
@@ -109,23 +109,23 @@ async fn nothing_of_it_goes_on_once_it_has_ended() {
         };
         let (operation, _) = apply(&engine, file(3)).await.expect("applied");
         tokio::time::sleep(TICK * tick).await;
-        cancel(&engine, &operation).await.expect("taken");
+        cancel(&engine, &operation).await.expect("accepted");
         let ended = end(&engine, &operation).await.state.word();
         assert!(ended == "cancelled" || tick > 0, "{ended}");
         let before = orders();
         tokio::time::sleep(QUIET).await;
-        assert_eq!(orders(), before, "{ended}, told after {tick} ticks");
+        assert_eq!(orders(), before, "{ended}, cancelled after {tick} ticks");
         engine.stop();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_asks_again_meanwhile_gets_a_new_operation() {
+async fn apply_during_a_cancellation_starts_a_new_operation() {
     let (world, engine) = formed(2).await;
     let (operation, _) = apply(&engine, file(4)).await.expect("applied");
-    let held = || engine.shared.slot("c").expect("store").is_some();
-    until("a join", held).await;
-    cancel(&engine, &operation).await.expect("taken");
+    let is_locked = || engine.shared.slot("c").expect("store").is_some();
+    until("a join", is_locked).await;
+    cancel(&engine, &operation).await.expect("accepted");
     let (again, _) = apply(&engine, file(4)).await.expect("applied");
     assert_ne!(again, operation);
     ends(&engine, &operation, "cancelled").await;
@@ -134,17 +134,20 @@ async fn whoever_asks_again_meanwhile_gets_a_new_operation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_storage_holds_back_stays_once_its_removal_is_cancelled() {
+async fn cancelling_a_removal_blocked_by_storage_keeps_the_node() {
     let (world, engine) = formed(3).await;
     world.state().storage = Some("1 of 3 copies".to_owned());
     let removal = || RemovalRequest {
         node: "n3".to_owned(),
         ..RemovalRequest::default()
     };
-    let begun = engine.remove_node(WHO, removal()).await.expect("begun");
+    let started = engine
+        .remove_node(CALLER, removal())
+        .await
+        .expect("started");
     tokio::time::sleep(QUIET).await;
-    cancel(&engine, &begun.operation).await.expect("taken");
-    ends(&engine, &begun.operation, "cancelled").await;
+    cancel(&engine, &started.operation).await.expect("accepted");
+    ends(&engine, &started.operation, "cancelled").await;
     world.state().storage = None;
     tokio::time::sleep(QUIET).await;
     assert!(!ordered(&world, "n3", "stop-serving"));
@@ -154,13 +157,16 @@ async fn a_node_that_storage_holds_back_stays_once_its_removal_is_cancelled() {
         "{:?}",
         record.active.removal()
     );
-    let begun = engine.remove_node(WHO, removal()).await.expect("begun");
-    ends(&engine, &begun.operation, "done").await;
+    let started = engine
+        .remove_node(CALLER, removal())
+        .await
+        .expect("started");
+    ends(&engine, &started.operation, "done").await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_has_ended_stays_as_it_was() {
+async fn cancelling_a_finished_operation_changes_nothing() {
     let (_world, engine) = formed(1).await;
     let (operation, _) = apply(&engine, file(2)).await.expect("applied");
     ends(&engine, &operation, "done").await;
@@ -172,19 +178,19 @@ async fn what_has_ended_stays_as_it_was() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_is_turned_round_and_not_cancelled() {
+async fn a_cluster_stop_cannot_be_cancelled() {
     let (_world, engine) = formed(3).await;
     let stop = PowerRequest {
         cluster: "c".to_owned(),
         without_snapshot: true,
         ..PowerRequest::default()
     };
-    let begun = engine.set_power(WHO, stop).await.expect("begun");
-    let refused = cancel(&engine, &begun.operation).await;
+    let started = engine.set_power(CALLER, stop).await.expect("started");
+    let refused = cancel(&engine, &started.operation).await;
     let refused = refused.expect_err("refused");
     assert_eq!(refused.code, "refused-cancel");
     assert_eq!(refused.next, "quorate cluster start c");
-    ends(&engine, &begun.operation, "done").await;
+    ends(&engine, &started.operation, "done").await;
 }
 
 fn recovery() -> Recovery {
@@ -214,7 +220,7 @@ fn drill() -> Drill {
     }
 }
 
-fn leaving(stopped: bool) -> Leaving {
+fn removal_state(stopped: bool) -> Leaving {
     Leaving {
         removed: false,
         node: NodeName("n3".to_owned()),
@@ -230,7 +236,7 @@ fn leaving(stopped: bool) -> Leaving {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_names_the_way_back() {
+async fn a_refused_cancel_names_the_command_to_use_instead() {
     let (_world, engine) = formed(1).await;
     let plain = engine.shared.cluster("c").expect("store").expect("cluster");
     let with = |change: &dyn Fn(&mut ClusterRecord)| {
@@ -238,14 +244,14 @@ async fn a_refusal_names_the_way_back() {
         change(&mut record);
         refusal(&record).map(|problem| problem.next)
     };
-    let stands = |wanted| {
+    let during_shutdown = |wanted| {
         let since = Time(0);
         with(&|it| {
             it.active
                 .set(ActiveOperation::Shutdown(Shutdown { wanted, since }))
         })
     };
-    let moves = |stage, other: Option<Address>| {
+    let during_rotation = |stage, other: Option<Address>| {
         let rotation = Rotation {
             stage,
             other,
@@ -257,24 +263,33 @@ async fn a_refusal_names_the_way_back() {
     for (next, expected) in [
         (with(&|_| {}), None),
         (
-            with(&|it| it.active.set(ActiveOperation::Removal(leaving(false)))),
+            with(&|it| {
+                it.active
+                    .set(ActiveOperation::Removal(removal_state(false)))
+            }),
             None,
         ),
-        (moves(Stage::Switch, None), None),
+        (during_rotation(Stage::Switch, None), None),
         (
-            with(&|it| it.active.set(ActiveOperation::Removal(leaving(true)))),
+            with(&|it| it.active.set(ActiveOperation::Removal(removal_state(true)))),
             Some("quorate node remove n3"),
         ),
         (
-            moves(Stage::Switch, other.clone()),
+            during_rotation(Stage::Switch, other.clone()),
             Some("quorate endpoint rollback --cluster c"),
         ),
         (
-            moves(Stage::Drop, other),
+            during_rotation(Stage::Drop, other),
             Some("quorate endpoint show --cluster c"),
         ),
-        (stands(Wanted::Running), Some("quorate cluster stop c")),
-        (stands(Wanted::Forgotten), Some("quorate cluster forget c")),
+        (
+            during_shutdown(Wanted::Running),
+            Some("quorate cluster stop c"),
+        ),
+        (
+            during_shutdown(Wanted::Forgotten),
+            Some("quorate cluster forget c"),
+        ),
         (
             with(&|it| it.active.set(ActiveOperation::Recovery(recovery()))),
             Some("quorate recover --cluster c"),

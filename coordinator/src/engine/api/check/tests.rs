@@ -1,4 +1,4 @@
-//! Who is to be checked as a voter, whatever became of its join.
+//! Tests which nodes are checked as voters, whether or not their join has finished.
 
 use super::voters;
 use crate::engine::agents::AgentState;
@@ -40,14 +40,18 @@ fn agent(name: &str, connected: bool, applied: u64, members: &[EtcdMember]) -> A
     }
 }
 
-/// None of these lists is a linearizable one.
+/// None of these member lists is linearizable.
 #[test]
-fn the_newest_list_says_who_votes() {
+fn voters_come_from_the_newest_member_list() {
     let before = [member("u1", false), member("u2", true)];
     let after = [member("u1", false), member("u2", false), member("u3", true)];
     type Row<'a> = (&'a str, Vec<AgentState>, &'a [&'a str]);
     let table: [Row; 4] = [
-        ("nobody tells", vec![agent("n1", true, 9, &[])], &[]),
+        (
+            "no member list is reported",
+            vec![agent("n1", true, 9, &[])],
+            &[],
+        ),
         (
             "a learner has no vote",
             vec![agent("n1", true, 5, &before)],
@@ -63,7 +67,7 @@ fn the_newest_list_says_who_votes() {
             &["u1", "u2"],
         ),
         (
-            "what one said that is away is old",
+            "the list of a disconnected agent is ignored",
             vec![agent("n1", true, 5, &before), agent("n2", false, 7, &after)],
             &["u1"],
         ),
@@ -79,7 +83,7 @@ fn the_newest_list_says_who_votes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_whose_join_never_ended_is_checked_as_one() {
+async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
     let world = World::new(&["n1", "n2", "lb"]);
     if let Some(node) = world.state().nodes.get_mut("n2") {
         node.refuses = Some("finish-member");
@@ -89,7 +93,7 @@ async fn a_voter_whose_join_never_ended_is_checked_as_one() {
     while crate::engine::tests::voters(&world) != ["n1", "n2"] {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    // Until everybody has reported it, and the order was refused.
+    // Wait until every node has reported the promotion and the order has been refused.
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(world.state().nodes["n2"].marks.finished, "");
     let answer = engine.check("admin/test", CheckRequest::default()).await;

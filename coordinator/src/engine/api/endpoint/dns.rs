@@ -5,7 +5,7 @@ use crate::engine::agents::AgentState;
 use quorate_proto::v1::EndpointCarrier;
 use std::collections::BTreeMap;
 
-/// Nothing for an address, or for a name that no node has looked up.
+/// Empty for an IP address, or for a name that no node has looked up.
 pub fn carriers(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<EndpointCarrier> {
     let answers: Vec<(&str, String)> = agents
         .iter()
@@ -17,19 +17,19 @@ pub fn carriers(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<Endpoi
             Some((node.as_str(), answer.addresses.join(", ")))
         })
         .collect();
-    let usual = usual(&answers);
+    let most_common = most_common(&answers);
     let carrier = |(node, value): &(&str, String)| EndpointCarrier {
         node: (*node).to_owned(),
         place: format!("DNS: {host}"),
         value: value.clone(),
         state: "outside".into(),
-        next: next(node, host, value, &usual),
+        next: next(node, host, value, &most_common),
     };
     answers.iter().map(carrier).collect()
 }
 
-/// What most of them hear.
-fn usual(answers: &[(&str, String)]) -> String {
+/// The answer that most nodes get.
+fn most_common(answers: &[(&str, String)]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, value) in answers.iter().filter(|(_, value)| !value.is_empty()) {
         *counts.entry(value).or_default() += 1;
@@ -38,11 +38,11 @@ fn usual(answers: &[(&str, String)]) -> String {
     most.map(|(value, _)| value.to_owned()).unwrap_or_default()
 }
 
-fn next(node: &str, host: &str, value: &str, usual: &str) -> String {
-    let correct = format!("correct its name server or /etc/hosts on {node}: getent ahosts {host}");
+fn next(node: &str, host: &str, value: &str, most_common: &str) -> String {
+    let fix = format!("fix the name server or /etc/hosts on {node}: getent ahosts {host}");
     match value {
-        "" => format!("the name is not resolved there; {correct}"),
-        value if value != usual => format!("others resolve it to {usual}; {correct}"),
+        "" => format!("the name does not resolve; {fix}"),
+        value if value != most_common => format!("other nodes resolve it to {most_common}; {fix}"),
         _ => String::new(),
     }
 }
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn who_hears_something_else_is_told_apart() {
+    fn nodes_that_resolve_the_name_differently_are_flagged() {
         let agents: BTreeMap<String, AgentState> = [
             ("n1", agent(&["10.0.0.5"])),
             ("n2", agent(&["10.0.0.5"])),

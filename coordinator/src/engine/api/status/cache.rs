@@ -7,10 +7,10 @@ use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
-/// A fifth of the time between the quickest reports. What was written to the store shows at once.
-const KEPT_MS: u64 = 100;
-/// Clusters that are looked at closely at the same time.
-const KEPT: usize = 16;
+/// A fifth of the shortest report interval. A write to the store invalidates the cache immediately.
+const TTL_MS: u64 = 100;
+/// How many clusters are cached at a time.
+const CAPACITY: usize = 16;
 
 #[derive(Default)]
 pub struct StatusCache(Mutex<VecDeque<Entry>>);
@@ -21,19 +21,19 @@ struct Entry {
     status: Arc<Parts>,
 }
 
-/// A status, and apart from it its nodes, of which a page has some only.
+/// A status and its nodes, stored separately because a page holds only some of the nodes.
 pub type Parts = (ClusterStatus, Vec<ClusterNodeStatus>);
 
 impl StatusCache {
     pub fn get(&self, cluster: &str, revision: Revision, now_ms: u64) -> Option<Arc<Parts>> {
         let mut all = lock(&self.0);
-        all.retain(|it| it.revision >= revision && now_ms < it.at_ms + KEPT_MS);
+        all.retain(|it| it.revision >= revision && now_ms < it.at_ms + TTL_MS);
         let found = all.iter().find(|it| it.status.0.name == cluster)?;
         Some(Arc::clone(&found.status))
     }
 
-    /// `revision`: the store's before it was made.
-    pub fn keep(&self, mut status: ClusterStatus, revision: Revision, at_ms: u64) -> Arc<Parts> {
+    /// `revision` is the store's revision from before the status was built.
+    pub fn insert(&self, mut status: ClusterStatus, revision: Revision, at_ms: u64) -> Arc<Parts> {
         let nodes = std::mem::take(&mut status.nodes);
         let status = Arc::new((status, nodes));
         let mut all = lock(&self.0);
@@ -42,7 +42,7 @@ impl StatusCache {
             at_ms,
             status: Arc::clone(&status),
         });
-        all.truncate(KEPT);
+        all.truncate(CAPACITY);
         status
     }
 }
@@ -52,21 +52,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_holds_for_a_moment_and_until_anything_is_written() {
-        for (cluster, revision, now_ms, holds) in [
-            ("c", 7, KEPT_MS - 1, true),
-            ("c", 7, KEPT_MS, false),
+    fn entries_expire_and_are_invalidated_by_writes() {
+        for (cluster, revision, now_ms, hit) in [
+            ("c", 7, TTL_MS - 1, true),
+            ("c", 7, TTL_MS, false),
             ("c", 8, 0, false),
             ("d", 7, 0, false),
         ] {
-            let lately = StatusCache::default();
+            let cache = StatusCache::default();
             let status = ClusterStatus {
                 name: "c".into(),
                 ..ClusterStatus::default()
             };
-            lately.keep(status, Revision(7), 0);
-            let found = lately.get(cluster, Revision(revision), now_ms);
-            assert_eq!(found.is_some(), holds, "{cluster} {revision} {now_ms}");
+            cache.insert(status, Revision(7), 0);
+            let found = cache.get(cluster, Revision(revision), now_ms);
+            assert_eq!(found.is_some(), hit, "{cluster} {revision} {now_ms}");
         }
     }
 }

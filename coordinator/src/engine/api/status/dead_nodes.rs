@@ -8,7 +8,7 @@ use quorate_planner::model::{Facts, NodeName, Time};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 
-/// In `quorate status`.
+/// The node's detail in `quorate status`.
 pub fn detail(
     dead: &Dead,
     facts: &Facts,
@@ -17,7 +17,7 @@ pub fn detail(
 ) -> Option<String> {
     let Some((_, state)) = dead.states.iter().find(|(name, _)| name == node) else {
         let stopped = agent.is_some_and(stopped);
-        return stopped.then(|| "it stopped its pods, as nobody could see it".to_owned());
+        return stopped.then(|| "stopped its pods because it was isolated".to_owned());
     };
     let silent = facts.node(node).life.silent_since.known();
     let silent = since(silent.copied().flatten());
@@ -27,37 +27,37 @@ pub fn detail(
         State::OutOfService => {
             let out = facts.out_of_service.get(node).map(|it| it.since);
             format!(
-                "dead: declared out of service, so that its pods move{}",
+                "dead: tainted out of service so that its pods move{}",
                 since(out)
             )
         }
     })
 }
 
-/// In `quorate check`: with the cause and the next step.
+/// The findings for `quorate check`, each with a cause and a next step.
 pub fn findings(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<Problem> {
     let out = record.out_of_service.iter().map(|(node, out)| {
         let what = format!("{node} is out of service{}", since(Some(out.since)));
         Problem::new("node-dead", what)
             .at(node.clone())
-            .because("its agent, its kubelet and its etcd fell silent")
+            .because("its agent, kubelet and etcd stopped responding")
             .next(format!(
-                "start the machine: it is taken back by itself; or, if it is gone for good: quorate node remove {node} --dead"
+                "start the machine, and it returns to service automatically; if it will not come back: quorate node remove {node} --dead"
             ))
     });
     let stopped = agents.iter().filter(|(_, agent)| stopped(agent));
     let stopped = stopped.map(|(node, _)| {
         Problem::new("node-isolated", format!("{node} has stopped its pods"))
             .at(node.clone())
-            .because("the coordinator did not answer it and its lease could not be renewed, so that others may run them (deadNodes.policy)")
+            .because("it could neither reach the coordinator nor renew its lease, so other nodes may run its pods (deadNodes.policy)")
             .next(format!(
-                "none if it is back in a moment; otherwise check whether it reaches the API server: quorate logs {node}"
+                "if it does not reconnect soon, check whether it can reach the API server: quorate logs {node}"
             ))
     });
     out.chain(stopped).collect()
 }
 
-/// By its own word; it says so again as soon as it is heard.
+/// Whether the agent reports that it has stopped its pods. It repeats the report when it reconnects.
 fn stopped(agent: &AgentState) -> bool {
     let report = agent.report.as_deref().filter(|_| agent.connected);
     let isolation = report.and_then(|it| it.isolation.as_ref());

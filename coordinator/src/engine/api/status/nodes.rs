@@ -9,8 +9,8 @@ use quorate_planner::round;
 use quorate_proto::v1::{ClusterNodeStatus, KubeNode};
 use std::collections::BTreeMap;
 
-/// Kubernetes takes up to 50 s to notice that a kubelet is gone: until then its word for a node whose agent is silent is an old one.
-const KUBERNETES_NOTICES_MS: u64 = 60_000;
+/// Kubernetes takes up to 50 s to notice that a kubelet is gone. Until then, the Ready condition of a silent node may be stale.
+const NODE_MONITOR_GRACE_MS: u64 = 60_000;
 
 pub fn all(
     record: &ClusterRecord,
@@ -29,7 +29,8 @@ pub fn all(
             let known = facts.node(&name);
             let silent = agents.get(&name.0).filter(|_| !known.connected);
             let last_seen_ms = silent.map_or(0, |agent| agent.heard_ms);
-            let unsure = silent.is_some() && now.since(Time(last_seen_ms)) < KUBERNETES_NOTICES_MS;
+            let may_be_stale =
+                silent.is_some() && now.since(Time(last_seen_ms)) < NODE_MONITOR_GRACE_MS;
             let progress = round.progress.get(&name);
             let state = dead_nodes::detail(&round.dead, facts, agents.get(&name.0), &name);
             let object = kube.get(&node.config.name);
@@ -53,7 +54,7 @@ pub fn all(
                     .unwrap_or_default(),
                 version: version.unwrap_or_default(),
                 ready: object.map_or(progress.is_some_and(|p| p.phase == Phase::Ready), |o| {
-                    o.ready && !unsure
+                    o.ready && !may_be_stale
                 }),
                 detail: match (progress, object) {
                     _ if state.is_some() => state.unwrap_or_default(),

@@ -7,19 +7,19 @@ use quorate_planner::membership::orphans::Fate;
 use quorate_planner::model::{Facts, Intent, Member, NodeName, Time};
 use quorate_proto::v1::Problem;
 
-/// In `quorate status` and `quorate check`: what is there, what becomes of it, and the command.
+/// Describes each orphan for `quorate status` and `quorate check`: what it is, what happens to it, and how to remove it.
 pub fn shown(record: &ClusterRecord, facts: &Facts, intent: &Intent, now: Time) -> Vec<Problem> {
     let members = orphans::members(facts, intent, now).into_iter();
-    let members = members.map(|(member, fate)| member_shown(record, member, fate));
+    let members = members.map(|(member, disposition)| describe_member(record, member, disposition));
     let objects = orphaned_nodes::objects(facts, intent, now).into_iter();
-    let objects = objects.map(|(name, fate)| {
+    let objects = objects.map(|(name, disposition)| {
         let ready = facts.strangers.get(name).is_some_and(|it| it.ready);
-        object_shown(record, name, fate, ready)
+        describe_node(record, name, disposition, ready)
     });
     members.chain(objects).collect()
 }
 
-fn member_shown(record: &ClusterRecord, member: &Member, fate: Fate) -> Problem {
+fn describe_member(record: &ClusterRecord, member: &Member, disposition: Fate) -> Problem {
     let kind = if member.learner { "learner" } else { "voter" };
     let state = if member.started() {
         "started"
@@ -38,41 +38,46 @@ fn member_shown(record: &ClusterRecord, member: &Member, fate: Fate) -> Problem 
         ),
     )
     .at(member.peer_url.clone());
-    match fate {
+    match disposition {
         Fate::Cleaned { .. } => problem
-            .because("it was added by hand, or is left of a machine that is gone")
+            .because("it was added manually, or is left over from a machine that is gone")
             .next(format!(
-                "none: unless it starts it is removed after {}, when the others keep their quorum without it; sooner: {remove}",
+                "unless it starts, it is removed after {} if the other members keep their quorum; to remove it now: {remove}",
                 minutes(record.spec.orphans_after_ms)
             )),
         Fate::Shown => problem
-            .because("it was added by hand; it has the cluster's data, and as a voter it counts for the quorum")
+            .because("it was added manually; it holds the cluster's data, and a voter counts toward the quorum")
             .next(format!("add its machine to the cluster file, or: {remove}")),
     }
 }
 
-fn object_shown(record: &ClusterRecord, name: &NodeName, fate: Fate, ready: bool) -> Problem {
+fn describe_node(
+    record: &ClusterRecord,
+    name: &NodeName,
+    disposition: Fate,
+    ready: bool,
+) -> Problem {
     let problem = Problem::new(
         "orphan-node",
         format!("the Node {name} belongs to no node of the cluster file"),
     )
     .at(name.0.clone());
-    match fate {
+    match disposition {
         Fate::Cleaned { .. } => problem
             .because("no kubelet has ever written its status")
             .next(format!(
-                "none: it is deleted after {}; sooner: kubectl delete node {name}",
+                "it is deleted after {}; to delete it now: kubectl delete node {name}",
                 minutes(record.spec.orphans_after_ms)
             )),
         Fate::Shown if ready => problem
-            .because("a machine has joined by hand")
+            .because("a machine was joined manually")
             .next(format!(
                 "add it to the cluster file, or: kubectl drain {name} --ignore-daemonsets && kubectl delete node {name}"
             )),
         Fate::Shown => problem
-            .because("its machine is gone, or its kubelet is silent while its pods run on")
+            .because("its machine is gone, or its kubelet is silent while its pods keep running")
             .next(format!(
-                "once its machine is certain to be without power: kubectl delete node {name}"
+                "once you are sure that its machine is powered off: kubectl delete node {name}"
             )),
     }
 }

@@ -1,4 +1,4 @@
-//! The health that is shown for a silent member and for components that are down.
+//! Tests the reported health when a member is silent or a component is down.
 
 use crate::engine::testing::World;
 use crate::engine::tests::{apply, end, file, start, status};
@@ -7,7 +7,7 @@ use quorate_proto::v1::{CheckRequest, Finding, Problem, Severity};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Its power has gone, and its session stands for another half minute.
+/// The machine loses power, but its session stays open for another half minute.
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_does_not_look_healthy_for_long() {
     let world = World::new(&["n1", "n2", "n3"]);
@@ -15,21 +15,25 @@ async fn a_dead_member_does_not_look_healthy_for_long() {
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     end(&engine, &operation).await;
     if let Some(node) = world.state().nodes.get_mut("n3") {
-        assert_eq!(node.beats_ms, 2_000, "silence would mean nothing");
+        assert_eq!(node.beats_ms, 2_000, "the test needs heartbeats");
         (node.alive, node.lingers) = (false, true);
     }
-    assert_eq!(status(&engine).await.health, "healthy", "nobody can know");
+    assert_eq!(
+        status(&engine).await.health,
+        "healthy",
+        "not detectable yet"
+    );
     tokio::time::sleep(Duration::from_secs(7)).await;
 
-    let shown = status(&engine).await;
-    assert_eq!(shown.health, "degraded", "{shown:#?}");
-    let node = shown.nodes.iter().find(|it| it.name == "n3");
+    let reported = status(&engine).await;
+    assert_eq!(reported.health, "degraded", "{reported:#?}");
+    let node = reported.nodes.iter().find(|it| it.name == "n3");
     let node = node.expect("n3 is shown");
     assert!(!node.connected && !node.ready, "{node:?}");
     let now_ms = i64::try_from(world.now_ms()).expect("a time");
     let silent_ms = now_ms - node.last_seen_unix_ms;
     assert!((7_000..8_000).contains(&silent_ms), "{silent_ms}");
-    let etcd = shown.etcd.unwrap_or_default();
+    let etcd = reported.etcd.unwrap_or_default();
     assert_eq!((etcd.healthy_voters, etcd.voters), (2, 3));
 }
 
@@ -67,10 +71,10 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
             );
         }
         tokio::time::sleep(Duration::from_secs(20)).await;
-        let shown = status(&engine).await;
-        assert_eq!(shown.health, expected.map_or("healthy", |_| "degraded"));
+        let reported = status(&engine).await;
+        assert_eq!(reported.health, expected.map_or("healthy", |_| "degraded"));
         let reason = expected.map(|name| format!("{name} to recover: it crashes (bad flag)"));
-        assert_eq!(shown.waiting_on, Vec::from_iter(reason));
+        assert_eq!(reported.waiting_on, Vec::from_iter(reason));
 
         let checked = engine.check("admin/test", CheckRequest::default()).await;
         let findings = checked

@@ -1,4 +1,4 @@
-//! What watchers are told, and when.
+//! Tests which events watchers receive, and when.
 
 use super::*;
 use crate::engine::agents::AgentEvent;
@@ -20,7 +20,7 @@ fn node(n: usize, phase: &str) -> ClusterNodeStatus {
     }
 }
 
-fn look(nodes: Vec<ClusterNodeStatus>) -> StatusSnapshot {
+fn snapshot(nodes: Vec<ClusterNodeStatus>) -> StatusSnapshot {
     let rest = ClusterStatus {
         name: "c".to_owned(),
         ..ClusterStatus::default()
@@ -29,31 +29,31 @@ fn look(nodes: Vec<ClusterNodeStatus>) -> StatusSnapshot {
 }
 
 #[test]
-fn of_ten_thousand_nodes_one_is_told_that_has_changed() {
+fn only_changed_nodes_are_sent() {
     let all = || (0..10_000).map(|n| node(n, "ready")).collect::<Vec<_>>();
-    let before = look(all());
+    let before = snapshot(all());
     let first = difference("c", &StatusSnapshot::default(), &before);
     let sizes: Vec<usize> = first.iter().map(|event| event.nodes.len()).collect();
     assert_eq!(sizes, [pages::STATUS_NODES; 2]);
     assert!(first[0].status.is_some() && first[1].status.is_none());
-    assert_eq!(difference("c", &before, &look(all())), []);
+    assert_eq!(difference("c", &before, &snapshot(all())), []);
     let mut now = all();
     now[7] = node(7, "failed");
     now.swap(1, 2);
     now.remove(9);
-    let news = difference("c", &before, &look(now));
+    let changes = difference("c", &before, &snapshot(now));
     let expected = StatusEvent {
         cluster: "c".to_owned(),
         nodes: vec![node(7, "failed")],
         gone: vec!["w00009".to_owned()],
         ..StatusEvent::default()
     };
-    assert_eq!(news, [expected]);
+    assert_eq!(changes, [expected]);
 }
 
-/// Through the engine: a node that falls silent is one node to tell, and those who watch share the look at its cluster.
+/// A node that disconnects produces an event for that node only, and the watchers share one snapshot of its cluster.
 #[tokio::test(start_paused = true)]
-async fn a_lost_node_is_told_alone() {
+async fn a_disconnect_sends_only_that_node() {
     const BALANCERS: usize = 60;
     let names: Vec<String> = (0..BALANCERS).map(|n| format!("lb{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
@@ -83,21 +83,24 @@ async fn a_lost_node_is_told_alone() {
     let lost = AgentEvent::Disconnected("lb7".to_owned());
     events.send(lost).await.expect("sent");
     for events in &mut watches {
-        let told = loop {
-            let event = events.next().await.expect("goes on").expect("no problem");
+        let received = loop {
+            let event = events.next().await.expect("an event").expect("no problem");
             if !event.nodes.is_empty() {
                 break event.nodes;
             }
         };
-        let told: Vec<_> = told.iter().map(|it| (&*it.name, it.connected)).collect();
-        assert_eq!(told, [("lb7", false)]);
+        let received: Vec<_> = received
+            .iter()
+            .map(|it| (&*it.name, it.connected))
+            .collect();
+        assert_eq!(received, [("lb7", false)]);
     }
     let forget = Transaction::new().delete(Key::cluster("c"));
     store.commit(forget).await.expect("deleted");
     engine.shared.status_events.moved("c");
     for events in &mut watches {
         let gone = loop {
-            let event = events.next().await.expect("goes on").expect("no problem");
+            let event = events.next().await.expect("an event").expect("no problem");
             if event.forgotten {
                 break event.cluster;
             }
@@ -106,7 +109,7 @@ async fn a_lost_node_is_told_alone() {
     }
     drop(watches);
     while engine.shared.status_events.watchers() > 0 {
-        tokio::time::sleep(TOGETHER).await;
+        tokio::time::sleep(BATCH_INTERVAL).await;
     }
     engine.stop();
 }
@@ -118,7 +121,7 @@ async fn watchers_are_bounded() {
     let engine = start(&world, &store);
     let mut watches = Vec::new();
     for _ in 0..WATCHERS {
-        watches.push(watch(&engine.shared, String::new()).expect("a place"));
+        watches.push(watch(&engine.shared, String::new()).expect("admitted"));
     }
     let refused = watch(&engine.shared, String::new()).err();
     assert_eq!(refused.expect("refused").code, "exhausted-watchers");
@@ -127,7 +130,7 @@ async fn watchers_are_bounded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pages_of_status_are_the_whole() {
+async fn status_pages_cover_every_node() {
     let names: Vec<String> = (0..5).map(|n| format!("lb{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
     let world = World::new(&names);

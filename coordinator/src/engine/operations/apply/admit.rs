@@ -28,15 +28,15 @@ pub async fn begin(
         .map_err(stored)?;
     let wanted = proposal.record.spec.storage.as_ref();
     let before = entry.as_ref().and_then(|it| it.value.spec.storage.as_ref());
-    if let Some(problem) = denied(admission.caller, before, wanted) {
+    if let Some(problem) = check_storage_command(admission.caller, before, wanted) {
         return Err(problem);
     }
     let revision = entry.as_ref().map_or(0, |e| e.value.revision);
     if proposal.unchanged {
-        let under_way = entry
+        let running = entry
             .as_ref()
             .map(|e| admission.shared.running_operation(&e.value));
-        if let Some(operation) = under_way.transpose()?.flatten() {
+        if let Some(operation) = running.transpose()?.flatten() {
             return Ok(admission::running(operation));
         }
         let Observation { intent, facts, now } = &proposal.seen;
@@ -49,13 +49,13 @@ pub async fn begin(
         return Err(Problem::new(
             "refused-conflict",
             format!(
-                "the cluster is at revision {revision}, the plan was made at {}",
+                "the cluster is at revision {revision}, but the plan was made at revision {}",
                 request.expected_revision
             ),
         )
         .at(proposal.record.name)
-        .because("somebody else applied a file meanwhile")
-        .next("quorate plan -f FILE, look at it, and apply again"));
+        .because("the cluster was changed after the plan was made")
+        .next("review quorate plan -f FILE, then apply again"));
     }
     start(admission, proposal, entry.map(|e| e.revision)).await
 }
@@ -63,9 +63,9 @@ pub async fn begin(
 async fn start(
     admission: &Admission<'_>,
     proposal: Proposal,
-    known: Option<crate::store::Revision>,
+    expected: Option<crate::store::Revision>,
 ) -> Result<ApplyResponse, Problem> {
-    // What earlier tries found is looked at anew.
+    // Discard the findings of earlier attempts, so that the preflight checks run again.
     let findings = Prefix::under(crate::store::Kind::Finding, &[&proposal.record.name]);
     let kind = OperationKind::Apply;
     let transaction = Transaction::new().delete_all(findings);
@@ -73,11 +73,15 @@ async fn start(
     // An operation without a conflict is superseded.
     record.active.clear();
     record.unproven = proposal.seen.intent.balancing == Balancing::External;
-    admission.begin(kind, record, known, transaction).await
+    admission.begin(kind, record, expected, transaction).await
 }
 
-/// The command is root's on a control plane: only an admin may set it, or let it go on in a file that changes it.
-pub fn denied(caller: &str, before: Option<&Storage>, wanted: Option<&Storage>) -> Option<Problem> {
+/// The storage check command runs as root on a control plane, so only an admin may set or change it.
+pub fn check_storage_command(
+    caller: &str,
+    before: Option<&Storage>,
+    wanted: Option<&Storage>,
+) -> Option<Problem> {
     let commands = |it: Option<&Storage>| match it.map(|it| &it.check) {
         Some(Check::Command(words)) => Some(words.clone()),
         Some(Check::RookCeph(_)) | None => None,
@@ -87,11 +91,11 @@ pub fn denied(caller: &str, before: Option<&Storage>, wanted: Option<&Storage>) 
     (wanted.is_some() && wanted != before && !admin).then(|| {
         Problem::new(
             "denied-storage-command",
-            "only an admin may set the command that asks storage",
+            "only an admin may set the storage check command",
         )
         .at("cluster file, storage.check.command")
         .because("it runs as root on control planes")
-        .next("let an admin apply the file once")
+        .next("ask an admin to apply the file once")
     })
 }
 
@@ -120,7 +124,7 @@ mod tests {
             ("operator/bob", None, Some(&rook), false),
             ("operator/admin/", None, Some(&a), true),
         ] {
-            let problem = denied(caller, before, wanted);
+            let problem = check_storage_command(caller, before, wanted);
             assert_eq!(problem.is_some(), denies, "{caller} {before:?} {wanted:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Warns about machines for whose architecture the artifacts lack something that they have for others.
+//! Warns when an artifact exists for some architectures, but not for that of a joining machine.
 
 use crate::engine::state::ArtifactChoice;
 use crate::engine::state::desired::{self, Needs};
@@ -6,20 +6,20 @@ use crate::spec::{Spec, SpecNode};
 use quorate_proto::v1::ArtifactRef;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names in one list: these tell which nodes or files are meant.
+/// The most nodes or artifacts that one warning names.
 const MAX_NAMED: usize = 8;
 
-/// One line for all nodes that lack the same. `newcomer`: the machine's architecture, if anything is to be installed there.
+/// Returns one warning for each group of nodes with the same needs. `new_architecture` returns `None` if a node needs no installation.
 pub fn warnings(
     artifacts: &dyn ArtifactChoice,
     spec: &Spec,
-    newcomer: impl Fn(&SpecNode) -> Option<String>,
+    new_architecture: impl Fn(&SpecNode) -> Option<String>,
 ) -> Vec<String> {
-    let mut alike: BTreeMap<Needs, BTreeSet<&str>> = BTreeMap::new();
+    let mut groups: BTreeMap<Needs, BTreeSet<&str>> = BTreeMap::new();
     for node in &spec.nodes {
-        if let Some(architecture) = newcomer(node) {
+        if let Some(architecture) = new_architecture(node) {
             let needs = desired::needs(spec, node, &architecture);
-            alike.entry(needs).or_default().insert(&node.config.name);
+            groups.entry(needs).or_default().insert(&node.config.name);
         }
     }
     let warning = |needs: &Needs, nodes: &BTreeSet<&str>| {
@@ -28,30 +28,30 @@ pub fn warnings(
             ..needs.clone()
         };
         let (all, own) = (artifacts.choose(&any), artifacts.choose(needs));
-        let lacking = lacking(needs, &all, &own, spec.apt.is_some());
-        (!lacking.is_empty()).then(|| {
+        let missing = missing(needs, &all, &own, spec.apt.is_some());
+        (!missing.is_empty()).then(|| {
             format!(
-                "the artifacts hold nothing for {} ({}) of: {}; add those for it: quorate artifacts add PATH",
+                "artifacts are missing for {} ({}): {}; add them: quorate artifacts add PATH",
                 needs.architecture,
                 list(nodes),
-                list(&lacking)
+                list(&missing)
             )
         })
     };
-    let alike = alike.iter();
-    alike
+    let groups = groups.iter();
+    groups
         .filter_map(|(needs, nodes)| warning(needs, nodes))
         .collect()
 }
 
-/// What is wanted and there, and not among what the machine can use. An apt source has packages for every machine.
-fn lacking<'a>(
+/// The artifacts that exist only for other architectures. Packages are skipped if an apt source provides them.
+fn missing<'a>(
     needs: &'a Needs,
     all: &'a [ArtifactRef],
     own: &[ArtifactRef],
     apt: bool,
 ) -> BTreeSet<&'a str> {
-    let held = |some: &[ArtifactRef], name: &str| {
+    let provides = |some: &[ArtifactRef], name: &str| {
         some.iter().any(|it| {
             it.package == name || it.name == name || it.images.iter().any(|it| it == name)
         })
@@ -61,16 +61,16 @@ fn lacking<'a>(
     let images = all.iter().flat_map(|it| &it.images).map(String::as_str);
     let wanted = packages.chain(images);
     wanted
-        .filter(|name| held(all, name) && !held(own, name))
+        .filter(|name| provides(all, name) && !provides(own, name))
         .collect()
 }
 
 fn list(names: &BTreeSet<&str>) -> String {
-    let shown: Vec<&str> = names.iter().copied().take(MAX_NAMED).collect();
-    let shown = shown.join(", ");
+    let named: Vec<&str> = names.iter().copied().take(MAX_NAMED).collect();
+    let named = named.join(", ");
     match names.len().saturating_sub(MAX_NAMED) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
+        0 => named,
+        more => format!("{named} and {more} more"),
     }
 }
 
@@ -85,7 +85,7 @@ mod tests {
     use quorate_proto::v1::{HostFacts, Marks, NodeReport, PlanRequest};
     use std::sync::Arc;
 
-    /// Packages of etcd-server for amd64, and of etcd-client for all.
+    /// Has etcd-server for amd64 only, and etcd-client for every architecture.
     struct Amd64;
 
     impl ArtifactChoice for Amd64 {
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_plan_names_what_is_there_for_other_machines_only() {
+    async fn plan_warns_about_artifacts_missing_for_an_architecture() {
         const FILE: &str = "name: c\ndistribution: etcd\nnodes:\n  - {name: n1, address: 10.0.0.1, roles: [etcd]}\n";
         for (architecture, source, expected) in [
             ("amd64", "", false),
@@ -135,11 +135,11 @@ mod tests {
                 file: format!("{FILE}{source}"),
                 ..PlanRequest::default()
             };
-            let shown =
+            let result =
                 plan(&admission(&Arc::new(shared), "test", |_, _| {}), &request).expect("a plan");
-            let said = "nothing for arm64 (n1) of: etcd-server; add";
-            let warned = shown.warnings.iter().any(|it| it.contains(said));
-            assert_eq!(warned, expected, "{architecture} {source} {shown:?}");
+            let message = "missing for arm64 (n1): etcd-server; add";
+            let warned = result.warnings.iter().any(|it| it.contains(message));
+            assert_eq!(warned, expected, "{architecture} {source} {result:?}");
         }
     }
 }

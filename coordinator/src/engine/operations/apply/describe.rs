@@ -32,7 +32,10 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
     let down = components::down(&lines);
-    warnings.extend(down.iter().map(|it| format!("the cluster waits for {it}")));
+    warnings.extend(
+        down.iter()
+            .map(|it| format!("the cluster is waiting for {it}")),
+    );
     warnings.extend(architectures::warnings(
         &*shared.artifacts,
         &record.spec,
@@ -72,7 +75,7 @@ fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
             quorum::tolerance(voters - 1, voters - 1),
         );
         warnings.push(format!(
-            "an even number of voters: {voters} tolerate {even}, and {} tolerate {odd} with one machine less that can fail; use {} or {}",
+            "an even number of voters adds no failure tolerance: {voters} tolerate {even}, and {} tolerate {odd}; use {} or {}",
             voters - 1,
             voters - 1,
             voters + 1
@@ -82,12 +85,15 @@ fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
         warnings.push("one voter tolerates no failure; three tolerate one".into());
     }
     if spec.is_kubeadm() && spec.manifests.is_empty() && facts.founder.is_none() {
-        warnings.push("no add-on is named: nodes become ready only once somebody has applied a pod network (kubernetes.addons)".into());
+        warnings.push(
+            "kubernetes.addons is empty: nodes become Ready only after you apply a pod network"
+                .into(),
+        );
     }
     for node in &spec.nodes {
         let seen = facts.node(&NodeName(node.config.name.clone()));
         if seen.enrolled && !seen.connected {
-            warnings.push(format!("{} is not connected now", node.config.name));
+            warnings.push(format!("{} is not connected", node.config.name));
         }
     }
     for zone in zone_effects(spec).iter().filter(|zone| !zone.quorum_kept) {

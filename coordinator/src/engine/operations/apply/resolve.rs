@@ -13,14 +13,14 @@ use quorate_proto::v1::*;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A file, resolved and compared with what is in force.
+/// A resolved cluster file, compared with the current desired state.
 pub struct Proposal {
     pub record: ClusterRecord,
-    /// The same wish is in force already.
+    /// The file matches the current desired state.
     pub unchanged: bool,
     pub seen: Observation,
     pub refusals: Vec<Problem>,
-    /// About the file itself.
+    /// Warnings about the file itself.
     pub warnings: Vec<String>,
 }
 
@@ -56,10 +56,10 @@ pub fn consider(
     if let Some(old) = &existing
         && let Some(busy) = admission.conflict(old)
     {
-        let lasting = afterwards(old, &spec);
-        return Ok(Err([vec![busy], lasting].concat()));
+        let remaining = refusals_after_operation(old, &spec);
+        return Ok(Err([vec![busy], remaining].concat()));
     }
-    // Before anything was formed the file may be corrected in every way.
+    // Until the cluster is bootstrapped, every field may change.
     let formed = existing.as_ref().filter(|old| old.founder.is_some());
     let mut refusals = formed
         .map(|old| compare::refusals(&old.spec, &spec))
@@ -102,8 +102,8 @@ pub fn consider(
     }))
 }
 
-/// The address of a node for which the file names none. A node of a formed cluster keeps the one that it has, even if its agent lists
-/// another one first by now.
+/// The address of a node that has none in the file. A node of a bootstrapped cluster keeps its address, even if its agent now lists another
+/// one first.
 fn default_address(
     shared: &Shared,
     stored: &BTreeMap<String, String>,
@@ -128,7 +128,7 @@ fn stored_addresses(shared: &Shared, file: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// New nodes must be there when they are ordered to join: a voter that cannot come up would cost the tolerance it should bring.
+/// Refuses new nodes that are not connected, because a voter that never starts lowers the failure tolerance.
 fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Problem> {
     let voters = spec.members().count();
     let mut problems = Vec::new();
@@ -154,26 +154,28 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
         .at(name.clone());
         if node.config.member {
             problem = problem.because(format!(
-                "of {voters} voters {} must be healthy; a voter that never comes up only takes tolerance away",
+                "{voters} voters need {} healthy ones, and a voter that never starts lowers the failure tolerance",
                 quorum::quorum(voters)
             ));
         }
         problems.push(problem.next(if seen.enrolled {
             format!("on {name}: systemctl status quorate-agent")
         } else {
-            format!("quorate token create --node {name}, and run the line that it prints on {name}")
+            format!(
+                "quorate token create --node {name}, then run the command that it prints on {name}"
+            )
         }));
     }
     problems
 }
 
-/// What will be wrong with a new file after the rotation or renewal under way, too: nobody is to wait for its end to hear that.
-pub fn afterwards(record: &ClusterRecord, file: &Spec) -> Vec<Problem> {
+/// The refusals that will still apply after the running rotation or renewal, so that the operator sees them without waiting.
+pub fn refusals_after_operation(record: &ClusterRecord, file: &Spec) -> Vec<Problem> {
     let mut spec = record.spec.clone();
     match record.active.rotation() {
         Some(rotation) => spec.cluster.endpoint = Some(desired::endpoint(&rotation.target)),
         None if record.active.renewal().is_some() => {}
-        // A node that leaves is still in the record.
+        // A node that is being removed is still in the record, so the comparison would be wrong.
         None => return Vec::new(),
     }
     compare::refusals(&spec, file)

@@ -37,10 +37,10 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     let mut seen = Observation::of(admission.shared, &updated)?;
     let members = match &seen.facts.etcd.list {
         MemberList::Known(members) => members,
-        MemberList::Unknown | MemberList::Conflict(_) => return Err(undecided(&updated)),
+        MemberList::Unknown | MemberList::Conflict(_) => return Err(no_quorum(&updated)),
     };
     let member = members.iter().find(|it| it.id == request.member);
-    let member = member.ok_or_else(|| no_member(&updated, request.member))?;
+    let member = member.ok_or_else(|| unknown_member(&updated, request.member))?;
     updated.active.set(ActiveOperation::OrphanRemoval(Stray {
         member: member.id,
         peer_url: member.peer_url.clone(),
@@ -55,25 +55,28 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     })
 }
 
-fn undecided(record: &ClusterRecord) -> Problem {
+fn no_quorum(record: &ClusterRecord) -> Problem {
     Problem::new(
         QUORUM,
-        "no etcd member gives a list that a majority agrees on",
+        "no etcd member returns a member list that a majority agrees on",
     )
     .at(record.name.clone())
-    .because("without a majority etcd takes no change of its members")
+    .because("etcd cannot change its membership without a quorum")
     .next(format!(
-        "bring members back: quorate status {}",
+        "restore the failed members: quorate status {}",
         record.name
     ))
 }
 
-fn no_member(record: &ClusterRecord, member: u64) -> Problem {
+fn unknown_member(record: &ClusterRecord, member: u64) -> Problem {
     Problem::new(
         "not-found-member",
         format!("{} has no etcd member {member:x}", record.name),
     )
-    .next(format!("quorate status {} -o wide lists them", record.name))
+    .next(format!(
+        "list the members: quorate status {} -o wide",
+        record.name
+    ))
 }
 
 fn refusals(
@@ -83,7 +86,10 @@ fn refusals(
     member: &Member,
 ) -> Vec<Problem> {
     if let Some(node) = intent.by_peer_url(&member.peer_url) {
-        let what = format!("the member {:x} is that of {}", member.id, node.name);
+        let what = format!(
+            "etcd member {:x} belongs to the node {}",
+            member.id, node.name
+        );
         return vec![
             Problem::new("refused-of-node", what)
                 .at(node.name.0.clone())
@@ -95,18 +101,18 @@ fn refusals(
     if member.learner || quorum::can_remove(voters, healthy) {
         return Vec::new();
     }
-    let stay = voters.saturating_sub(1);
+    let remaining = voters.saturating_sub(1);
     vec![
         Problem::new(
             QUORUM,
             format!(
-                "without it {healthy} of {stay} voters would be healthy; {} are needed",
-                quorum::quorum(stay)
+                "without this member, {healthy} of {remaining} voters would be healthy; {} are needed",
+                quorum::quorum(remaining)
             ),
         )
         .at(member.peer_url.clone())
         .next(format!(
-            "bring the others up first: quorate status {}",
+            "restore the other members first: quorate status {}",
             record.name
         )),
     ]

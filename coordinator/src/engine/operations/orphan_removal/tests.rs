@@ -1,4 +1,4 @@
-//! Members and Node objects of nobody in a small world, in virtual time.
+//! Tests orphaned etcd members and Node objects against fake nodes, in virtual time.
 
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
@@ -12,17 +12,17 @@ use quorate_proto::v1::{
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-const WHO: &str = "admin/test";
-/// With something new in it.
+const CALLER: &str = "admin/test";
+/// Differs from the bootstrapped cluster's file, so applying it starts an operation.
 const FILE: &str = "name: c\ndistribution: etcd\nsnapshots: {every: never}\nnodes:\n\
     - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
     - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
     - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
-const STRAY: u64 = 0x99;
+const ORPHAN_ID: u64 = 0x99;
 const URL: &str = "https://10.0.0.77:2380";
 
-/// When what is old enough has been looked at, and its removal has ended.
-fn late() -> Duration {
+/// Long enough for an orphan to be detected and removed.
+fn cleanup_time() -> Duration {
     Duration::from_millis(AFTER_MS) + Duration::from_millis(u64::from(3 * REPORT_AT_REST_MS))
 }
 
@@ -38,7 +38,7 @@ async fn formed(distribution: &str, role: &str) -> Cluster {
 
 fn add(world: &World, name: &str, learner: bool) {
     world.state().members.push(EtcdMember {
-        id: STRAY,
+        id: ORPHAN_ID,
         name: name.to_owned(),
         peer_urls: vec![URL.to_owned()],
         learner,
@@ -47,7 +47,7 @@ fn add(world: &World, name: &str, learner: bool) {
 }
 
 fn listed(world: &World) -> bool {
-    world.state().members.iter().any(|it| it.id == STRAY)
+    world.state().members.iter().any(|it| it.id == ORPHAN_ID)
 }
 
 async fn orphans(engine: &Engine) -> Vec<Problem> {
@@ -56,23 +56,26 @@ async fn orphans(engine: &Engine) -> Vec<Problem> {
 
 fn removal() -> RemovalRequest {
     RemovalRequest {
-        member: STRAY,
+        member: ORPHAN_ID,
         cluster: "c".into(),
         ..RemovalRequest::default()
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_never_started_goes_by_itself() {
+async fn an_unstarted_orphan_is_removed_automatically() {
     for learner in [true, false] {
         let (world, _store, engine) = formed("etcd", "etcd").await;
         add(&world, "", learner);
         tokio::time::sleep(Duration::from_millis(AFTER_MS / 2)).await;
-        assert!(listed(&world), "somebody may be about to start it");
-        let shown = orphans(&engine).await;
-        assert_eq!(shown[0].r#where, URL, "{shown:?}");
-        assert!(shown[0].next.contains("removed after 5 min"), "{shown:?}");
-        tokio::time::sleep(late()).await;
+        assert!(listed(&world), "it may be about to start");
+        let reported = orphans(&engine).await;
+        assert_eq!(reported[0].r#where, URL, "{reported:?}");
+        assert!(
+            reported[0].next.contains("removed after 5 min"),
+            "{reported:?}"
+        );
+        tokio::time::sleep(cleanup_time()).await;
         assert!(!listed(&world), "learner: {learner}");
         assert_eq!(orphans(&engine).await, []);
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
@@ -83,27 +86,30 @@ async fn a_member_that_never_started_goes_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_has_started_is_shown_and_goes_on_the_operators_word() {
+async fn a_started_orphan_is_reported_and_removed_on_request() {
     for learner in [true, false] {
         let (world, _store, engine) = formed("etcd", "etcd").await;
         add(&world, "stranger", learner);
-        tokio::time::sleep(late()).await;
+        tokio::time::sleep(cleanup_time()).await;
         assert!(listed(&world), "it has data");
         let command = "quorate member remove 99 --cluster c";
-        let shown = orphans(&engine).await;
-        assert!(shown[0].next.contains(command), "{shown:?}");
-        let check = engine.check(WHO, CheckRequest::default()).await;
+        let reported = orphans(&engine).await;
+        assert!(reported[0].next.contains(command), "{reported:?}");
+        let check = engine.check(CALLER, CheckRequest::default()).await;
         let lines = check.expect("check").lines.into_iter();
         let findings = lines.filter_map(|line| line.finding?.problem);
         assert!(
             findings.into_iter().any(|it| it.next.contains(command)),
-            "check tells it too"
+            "check reports it too"
         );
 
-        let plan = engine.plan_removal(WHO, removal()).await.expect("plan");
+        let plan = engine.plan_removal(CALLER, removal()).await.expect("plan");
         assert_eq!(plan.refusals, []);
-        let begun = engine.remove_node(WHO, removal()).await.expect("begun");
-        done(&engine, &begun.operation).await;
+        let started = engine
+            .remove_node(CALLER, removal())
+            .await
+            .expect("started");
+        done(&engine, &started.operation).await;
         assert!(!listed(&world));
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
         let record = engine.shared.cluster("c").expect("store").expect("cluster");
@@ -111,15 +117,15 @@ async fn a_member_that_has_started_is_shown_and_goes_on_the_operators_word() {
     }
 }
 
-/// Somebody added it between a joiner's turn and its addition.
+/// The orphan appears after a joining node has taken the membership lock, but before that node is added to etcd.
 #[tokio::test(start_paused = true)]
-async fn a_joiner_makes_way_for_its_removal_and_is_told_to_wait() {
+async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
     let (world, _store, engine) = formed("etcd", "etcd").await;
     world.enroll("n4", "n4");
     world.state().refused.insert("add-member");
     let text = format!("{FILE}- {{name: n4, address: 10.0.0.4, roles: [etcd]}}\n");
     let (operation, _) = apply(&engine, text).await.expect("applied");
-    let (to, mut told) = mpsc::channel(1);
+    let (to, mut events) = mpsc::channel(1);
     let watch = engine.shared.operation_events.watch(&operation, false);
     tokio::spawn(watch.stream_to(OperationInfo::default(), to));
     let joins = || {
@@ -135,7 +141,7 @@ async fn a_joiner_makes_way_for_its_removal_and_is_told_to_wait() {
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3", "n4"]);
     let mut lines = Vec::new();
-    while let Some(event) = told.recv().await {
+    while let Some(event) = events.recv().await {
         let event = event.expect("an event");
         lines.push(format!("{} {}", event.line_node, event.line));
     }
@@ -144,33 +150,39 @@ async fn a_joiner_makes_way_for_its_removal_and_is_told_to_wait() {
     assert!(waits, "{lines:?}");
 }
 
-/// While it cannot be carried out, the operator may go on with something else.
+/// An operator can start another operation while the removal is blocked.
 #[tokio::test(start_paused = true)]
-async fn the_word_ends_with_the_next_operation() {
+async fn apply_supersedes_a_blocked_orphan_removal() {
     let (world, _store, engine) = formed("etcd", "etcd").await;
     add(&world, "stranger", false);
     tokio::time::sleep(Duration::from_secs(30)).await;
     world.state().refused.insert("remove-member");
-    let begun = engine.remove_node(WHO, removal()).await.expect("begun");
+    let started = engine
+        .remove_node(CALLER, removal())
+        .await
+        .expect("started");
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let record = engine.shared.operation(&begun.operation).expect("store");
+    let record = engine.shared.operation(&started.operation).expect("store");
     assert_eq!(record.expect("operation").state.word(), "running");
     world.state().refused.clear();
     converge(&engine, FILE.to_owned()).await;
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     assert_eq!(record.active.orphan_removal(), None);
-    assert!(listed(&world), "it is not to go any more");
+    assert!(listed(&world), "the removal was superseded");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_no_orphan_or_is_needed_is_refused() {
+async fn removal_is_refused_for_a_non_orphan_or_without_quorum() {
     let (world, _store, engine) = formed("etcd", "etcd").await;
     add(&world, "stranger", false);
     let refused = async |request: RemovalRequest| {
-        let plan = engine.plan_removal(WHO, request.clone()).await;
-        let shown = plan.expect("a plan").refusals;
-        let problem = engine.remove_node(WHO, request).await.expect_err("refused");
-        assert_eq!(shown[0].code, problem.code);
+        let plan = engine.plan_removal(CALLER, request.clone()).await;
+        let reported = plan.expect("a plan").refusals;
+        let problem = engine
+            .remove_node(CALLER, request)
+            .await
+            .expect_err("refused");
+        assert_eq!(reported[0].code, problem.code);
         problem.code
     };
     tokio::time::sleep(Duration::from_secs(30)).await;
@@ -180,17 +192,17 @@ async fn what_is_no_orphan_or_is_needed_is_refused() {
     };
     assert_eq!(refused(member(1)).await, "refused-of-node");
     assert_eq!(refused(member(0x98)).await, "not-found-member");
-    // Of the three that would stay one does not answer: two do, which is enough; then one.
+    // Stop n3. The two remaining voters would be enough without the orphan.
     let off = |node: &str| world.state().nodes.get_mut(node).expect("node").alive = false;
     off("n3");
     tokio::time::sleep(Duration::from_secs(60)).await;
-    // Four voters, two of which answer: nobody decides anything.
+    // But only two of the four current voters respond, so there is no quorum.
     assert_eq!(refused(removal()).await, "refused-quorum-loss");
     assert!(listed(&world));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_object_goes_by_itself_if_no_kubelet_ever_wrote_it() {
+async fn a_node_object_without_kubelet_status_is_deleted_automatically() {
     let (world, _store, engine) = formed("kubeadm\nversion: v1.33.13", "control-plane").await;
     let object = |name: &str, version: &str, ready| KubeNode {
         name: name.to_owned(),
@@ -204,15 +216,15 @@ async fn a_node_object_goes_by_itself_if_no_kubelet_ever_wrote_it() {
         object("joined", "v1.33.13", true),
     ];
     tokio::time::sleep(Duration::from_millis(AFTER_MS / 2)).await;
-    let next = |shown: &[Problem], name: &str| {
-        let of_it = shown.iter().find(|it| it.r#where == name);
-        of_it.map(|it| it.next.clone()).unwrap_or_default()
+    let next = |reported: &[Problem], name: &str| {
+        let found = reported.iter().find(|it| it.r#where == name);
+        found.map(|it| it.next.clone()).unwrap_or_default()
     };
-    let shown = orphans(&engine).await;
-    assert!(next(&shown, "blank").contains("deleted after 5 min"));
-    assert!(next(&shown, "silent").contains("kubectl delete node silent"));
-    assert!(next(&shown, "joined").contains("kubectl drain joined"));
-    tokio::time::sleep(late()).await;
+    let reported = orphans(&engine).await;
+    assert!(next(&reported, "blank").contains("deleted after 5 min"));
+    assert!(next(&reported, "silent").contains("kubectl delete node silent"));
+    assert!(next(&reported, "joined").contains("kubectl drain joined"));
+    tokio::time::sleep(cleanup_time()).await;
     let left: Vec<String> = (world.state().objects.iter())
         .map(|it| it.name.clone())
         .collect();

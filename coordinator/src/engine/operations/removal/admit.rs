@@ -12,12 +12,12 @@ use quorate_planner::health::{Presence, presence};
 use quorate_planner::model::{ActiveOperation, Facts, Intent, Leaving, NodeName};
 use quorate_proto::v1::*;
 
-/// What was asked for, looked at.
+/// A validated removal request.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
-    /// The record as it would be.
+    /// The record to store if the request is admitted.
     pub updated: ClusterRecord,
-    pub leaving: Leaving,
+    pub removal: Leaving,
     pub seen: Observation,
     pub refusals: Vec<Problem>,
 }
@@ -31,13 +31,13 @@ pub async fn begin(
     }
     let proposal = consider(admission, request)?;
     ensure_none(proposal.refusals)?;
-    let present = &proposal.entry.value;
-    if let Some(operation) = admission.shared.running_operation(present)?
-        && present.active.removal() == Some(&proposal.leaving)
+    let current = &proposal.entry.value;
+    if let Some(operation) = admission.shared.running_operation(current)?
+        && current.active.removal() == Some(&proposal.removal)
     {
         return Ok(admission::running(operation));
     }
-    let kind = match proposal.leaving.successor {
+    let kind = match proposal.removal.successor {
         None => OperationKind::NodeRemove,
         Some(_) => OperationKind::NodeReplace,
     };
@@ -54,19 +54,19 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
         .ok_or_else(|| unknown_node(&request.node))?;
     let entry = shared.cluster_entry(&cluster)?;
     let resumed = resumed(&entry.value, request);
-    let (entry, leaving) = match resumed {
-        Some(leaving) => (entry, leaving),
+    let (entry, removal) = match resumed {
+        Some(removal) => (entry, removal),
         None => {
             let entry = admission.idle_except(&cluster, &request.node)?;
-            (entry, fresh(shared, request))
+            (entry, new_removal(shared, request))
         }
     };
     let mut updated = entry.value.clone();
-    // From here on only members hand on what makes this cluster.
+    // From now on, only joined control planes may pass on the cluster's CAs.
     updated.formed = true;
     updated
         .active
-        .set(ActiveOperation::Removal(leaving.clone()));
+        .set(ActiveOperation::Removal(removal.clone()));
     let node = updated.spec.node(&request.node).cloned();
     let node = node.ok_or_else(|| unknown_node(&request.node))?;
     if entry.value.active.removal().is_none() {
@@ -75,26 +75,26 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     let intent = desired::intent(&updated);
     let now = shared.now();
     let mut agents = shared.agents_of(&updated);
-    if leaving.dead {
-        // Some seconds of silence bear the operator out, while its session may stand for half a minute.
+    if removal.dead {
+        // A few seconds of silence confirm `--dead`, although the agent's session may stay open for half a minute.
         pace::disconnect_silent(&mut agents, &desired::intent(&entry.value), now);
     }
     let facts = facts_from(shared, &updated, &intent, &agents, now)?;
-    let leaving = match entry.value.active.removal() {
-        None => settled(leaving, &facts, &intent),
-        Some(_) => leaving,
+    let removal = match entry.value.active.removal() {
+        None => spare_reenrolled_node(removal, &facts, &intent),
+        Some(_) => removal,
     };
     updated
         .active
-        .set(ActiveOperation::Removal(leaving.clone()));
+        .set(ActiveOperation::Removal(removal.clone()));
     let case = Case {
         record: &updated,
         intent: &intent,
         facts: &facts,
-        leaving: &leaving,
+        removal: &removal,
         node: &node,
     };
-    // What has begun has passed them; from then on the planner waits where it would not be safe.
+    // A resumed removal has already passed the prechecks. From then on, the planner waits whenever a step would be unsafe.
     let refusals = match entry.value.active.removal() {
         None => precheck::refusals(&case),
         Some(_) => Vec::new(),
@@ -102,7 +102,7 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     Ok(Proposal {
         entry,
         updated,
-        leaving,
+        removal,
         seen: Observation { intent, facts, now },
         refusals,
     })
@@ -110,22 +110,23 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
 
 fn unknown_node(node: &str) -> Problem {
     Problem::new("not-found-node", format!("no cluster has a node {node:?}"))
-        .because("it never joined one, or has left already")
-        .next("quorate nodes lists them; to shut out an agent: quorate node revoke NAME")
+        .because("it never joined a cluster, or has already been removed")
+        .next("list the nodes: quorate nodes; to revoke an agent's certificate: quorate node revoke NAME")
 }
 
-/// The removal under way, if it is the one that is asked for; that the machine is gone may be said later.
+/// The active removal, if the request matches it. The request may add `--dead` or skip the storage check.
 fn resumed(record: &ClusterRecord, request: &RemovalRequest) -> Option<Leaving> {
-    let leaving = record.active.removal()?;
-    let same = leaving.node.0 == request.node && leaving.successor == wanted(request);
+    let removal = record.active.removal()?;
+    let same =
+        removal.node.0 == request.node && removal.successor == requested_replacement(request);
     same.then(|| Leaving {
-        dead: leaving.dead || request.dead,
-        without_storage: leaving.without_storage || request.without_storage,
-        ..leaving.clone()
+        dead: removal.dead || request.dead,
+        without_storage: removal.without_storage || request.without_storage,
+        ..removal.clone()
     })
 }
 
-fn wanted(request: &RemovalRequest) -> Option<NodeName> {
+fn requested_replacement(request: &RemovalRequest) -> Option<NodeName> {
     let name = match request.successor.as_str() {
         "" => &request.node,
         other => other,
@@ -133,13 +134,13 @@ fn wanted(request: &RemovalRequest) -> Option<NodeName> {
     request.replace.then(|| NodeName(name.to_owned()))
 }
 
-fn fresh(shared: &Shared, request: &RemovalRequest) -> Leaving {
+fn new_removal(shared: &Shared, request: &RemovalRequest) -> Leaving {
     let agent = shared.agents.get(&request.node);
     Leaving {
         node: NodeName(request.node.clone()),
         identity: agent.map(|it| it.node_id).unwrap_or_default(),
         dead: request.dead,
-        successor: wanted(request),
+        successor: requested_replacement(request),
         without_storage: request.without_storage,
         drained: false,
         removed: false,
@@ -149,12 +150,12 @@ fn fresh(shared: &Shared, request: &RemovalRequest) -> Leaving {
     }
 }
 
-/// A machine that has enrolled anew under the same name keeps its certificate.
-fn settled(mut leaving: Leaving, facts: &Facts, intent: &Intent) -> Leaving {
-    let node = intent.node(&leaving.node);
+/// A clean machine that has enrolled again under the same name keeps its certificate.
+fn spare_reenrolled_node(mut removal: Leaving, facts: &Facts, intent: &Intent) -> Leaving {
+    let node = intent.node(&removal.node);
     let clean = node.is_some_and(|node| presence(facts, node) == Presence::Clean);
-    if clean && leaving.successor.as_ref() == Some(&leaving.node) {
-        leaving.identity.clear();
+    if clean && removal.successor.as_ref() == Some(&removal.node) {
+        removal.identity.clear();
     }
-    leaving
+    removal
 }

@@ -17,7 +17,7 @@ pub fn plan(
     request: &RemovalRequest,
 ) -> Result<PlanRemovalResponse, Problem> {
     Ok(
-        planned(admission, request).unwrap_or_else(|problem| PlanRemovalResponse {
+        try_plan(admission, request).unwrap_or_else(|problem| PlanRemovalResponse {
             node: request.node.clone(),
             refusals: vec![problem],
             ..PlanRemovalResponse::default()
@@ -25,7 +25,7 @@ pub fn plan(
     )
 }
 
-fn planned(
+fn try_plan(
     admission: &Admission<'_>,
     request: &RemovalRequest,
 ) -> Result<PlanRemovalResponse, Problem> {
@@ -36,7 +36,7 @@ fn planned(
     let mut answer = PlanRemovalResponse {
         cluster: proposal.updated.name.clone(),
         node: request.node.clone(),
-        successor: successor(&proposal.leaving),
+        successor: successor(&proposal.removal),
         revision: proposal.entry.value.revision,
         refusals: proposal.refusals.clone(),
         ..PlanRemovalResponse::default()
@@ -48,14 +48,14 @@ fn planned(
     Ok(answer)
 }
 
-fn successor(leaving: &Leaving) -> String {
-    leaving.successor.iter().map(|it| it.0.clone()).collect()
+fn successor(removal: &Leaving) -> String {
+    removal.successor.iter().map(|it| it.0.clone()).collect()
 }
 
 fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> Vec<String> {
     let mut warnings = Vec::new();
-    let (updated, leaving) = (&proposal.updated, &proposal.leaving);
-    let node = &leaving.node;
+    let (updated, removal) = (&proposal.updated, &proposal.removal);
+    let node = &removal.node;
     let config = updated.spec.node(&node.0).map(|it| it.config.clone());
     let config = config.unwrap_or_default();
     if let (Some(first), Some(last)) = (effects.first(), effects.last())
@@ -63,36 +63,36 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
         && last.tolerance < first.tolerance
     {
         warnings.push(format!(
-            "{} voters tolerate {} failures, the {} that stay tolerate {}",
+            "{} voters tolerate {} failures, and the remaining {} tolerate {}",
             first.voters, first.tolerance, last.voters, last.tolerance
         ));
     }
-    if leaving.without_storage && updated.spec.storage.is_some() {
+    if removal.without_storage && updated.spec.storage.is_some() {
         warnings.push(format!(
-            "storage is not asked whether it can do without {node}: what only {node} holds is lost"
+            "the storage check is skipped: data that only {node} holds will be lost"
         ));
     }
     let lowest = effects.iter().min_by_key(|it| it.tolerance);
     if let Some(lowest) = lowest
-        && leaving.successor.is_some()
+        && removal.successor.is_some()
         && config.member
         && lowest.tolerance == 0
     {
         warnings.push(format!(
-            "for a while there are {} voters, which tolerate no failure",
+            "the cluster will temporarily have {} voters, which tolerate no failure",
             lowest.voters
         ));
     }
     let external = updated.spec.mode == Mode::External || updated.external;
     if external && config.member {
         warnings.push(format!(
-            "the load balancer is not quorate's: take {node} ({}) out of it before you go on",
+            "quorate does not manage the load balancer: remove {node} ({}) from it before you continue",
             config.address
         ));
     }
     if updated.spec.mode == Mode::None && config.member {
         warnings.push(format!(
-            "there is no load balancer: clients that call {} itself have to be told another address",
+            "there is no load balancer: clients that connect to {} directly need another address",
             config.address
         ));
     }
@@ -105,32 +105,32 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
         let name = NodeName(balancer.config.name.clone());
         if config.member && &name != node && !proposal.seen.facts.node(&name).connected {
             warnings.push(format!(
-                "{name} cannot be reached: if it serves, requests through it may fail until its health check notices"
+                "{name} cannot be reached: if it is running, requests through it may fail until its health check notices the removal"
             ));
         }
     }
-    if let Some(new) = leaving.successor.as_ref().filter(|it| *it != node)
+    if let Some(new) = removal.successor.as_ref().filter(|it| *it != node)
         && shared.agents.get(&new.0).is_none()
     {
         warnings.push(format!(
-            "{new} is not enrolled yet, and is waited for: quorate token create --node {new}"
+            "{new} is not enrolled yet, and the replacement will wait for it: quorate token create --node {new}"
         ));
     }
-    warnings.extend(even(updated, leaving));
+    warnings.extend(even_voters_warning(updated, removal));
     warnings
 }
 
-fn even(updated: &ClusterRecord, leaving: &Leaving) -> Option<String> {
+fn even_voters_warning(updated: &ClusterRecord, removal: &Leaving) -> Option<String> {
     let names: BTreeSet<&str> = updated
         .spec
         .members()
         .map(|it| it.config.name.as_str())
         .collect();
-    let left = names.len() - usize::from(names.contains(leaving.node.0.as_str()));
-    let goes = leaving.successor.is_none() && names.contains(leaving.node.0.as_str());
-    (goes && left > 0 && left.is_multiple_of(2)).then(|| {
+    let left = names.len() - usize::from(names.contains(removal.node.0.as_str()));
+    let shrinks = removal.successor.is_none() && names.contains(removal.node.0.as_str());
+    (shrinks && left > 0 && left.is_multiple_of(2)).then(|| {
         format!(
-            "an even number of voters stays: {left} tolerate {}, as {} would",
+            "an even number of voters remains: {left} tolerate {}, the same as {}",
             quorum::tolerance(left, left),
             left - 1
         )

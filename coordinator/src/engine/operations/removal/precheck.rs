@@ -16,7 +16,7 @@ pub struct Case<'a> {
     pub record: &'a ClusterRecord,
     pub intent: &'a Intent,
     pub facts: &'a Facts,
-    pub leaving: &'a Leaving,
+    pub removal: &'a Leaving,
     pub node: &'a SpecNode,
 }
 
@@ -33,23 +33,23 @@ pub fn name<'a>(case: &'a Case<'_>) -> &'a str {
     &case.node.config.name
 }
 
-/// Whether what the operator says of the machine is so.
+/// Checks that `--dead` matches the node's actual state.
 fn reachability(case: &Case<'_>) -> Option<Problem> {
     let name = name(case);
-    let node = case.intent.node(&case.leaving.node)?;
-    match (presence(case.facts, node), case.leaving.dead) {
+    let node = case.intent.node(&case.removal.node)?;
+    match (presence(case.facts, node), case.removal.dead) {
         (Presence::Here | Presence::Unknown, true) => Some(
-            Problem::new("refused-alive", format!("{name} is alive: its agent answers"))
+            Problem::new("refused-alive", format!("{name} is not dead: its agent is responding"))
                 .at(name)
-                .next(format!("without --dead it leaves in order: {}", command::resume(case.leaving))),
+                .next(format!("remove it gracefully, without --dead: {}", command::resume(case.removal))),
         ),
         (Presence::Away, false) => Some(
             Problem::new("refused-away", format!("{name} cannot be reached"))
                 .at(name)
-                .because("its agent is not connected; it can be neither drained nor reset")
+                .because("its agent is not connected, so it can be neither drained nor reset")
                 .next(format!(
-                    "on {name}: systemctl status quorate-agent; if the machine is gone for good: {} --dead",
-                    command::resume(case.leaving)
+                    "on {name}: systemctl status quorate-agent; if the machine will not come back: {} --dead",
+                    command::resume(case.removal)
                 )),
         ),
         (Presence::Here | Presence::Unknown, false)
@@ -58,7 +58,7 @@ fn reachability(case: &Case<'_>) -> Option<Problem> {
     }
 }
 
-/// Clients would be left with an address that leads nowhere.
+/// Refuses to remove the node that the cluster's endpoint points to.
 fn endpoint(case: &Case<'_>) -> Option<Problem> {
     let config = &case.node.config;
     let endpoint = case.record.spec.cluster.endpoint.as_ref()?;
@@ -71,9 +71,9 @@ fn endpoint(case: &Case<'_>) -> Option<Problem> {
                 format!("the cluster's endpoint is {}'s own address", config.name),
             )
             .at(endpoint.host.clone())
-            .because("every client would have to be told another one")
+            .because("every client would lose access to the cluster")
             .next(format!(
-                "move it first: quorate endpoint rotate --cluster {cluster} HOST:PORT"
+                "move the endpoint first: quorate endpoint rotate --cluster {cluster} HOST:PORT"
             ))
         })
 }
@@ -82,7 +82,7 @@ fn balancer(case: &Case<'_>) -> Option<Problem> {
     let spec = &case.record.spec;
     let balancers = spec.nodes.iter().filter(|it| it.config.load_balancer);
     let last = case.node.config.load_balancer && balancers.count() == 1;
-    (spec.mode == Mode::Managed && last && case.leaving.successor.is_none()).then(|| {
+    (spec.mode == Mode::Managed && last && case.removal.successor.is_none()).then(|| {
         Problem::new(
             "refused-load-balancer",
             format!("{} is the last load balancer", name(case)),
@@ -98,7 +98,7 @@ fn quorum(case: &Case<'_>) -> Option<Problem> {
     }
     let members = match &case.facts.etcd.list {
         MemberList::Known(members) => members,
-        MemberList::Unknown | MemberList::Conflict(_) => return Some(undecided(case)),
+        MemberList::Unknown | MemberList::Conflict(_) => return Some(no_quorum(case)),
     };
     let peer_url = case.node.peer_url();
     let target = members.iter().find(|it| it.peer_url == peer_url)?;
@@ -107,41 +107,46 @@ fn quorum(case: &Case<'_>) -> Option<Problem> {
     }
     let voters = members.iter().filter(|it| !it.learner).count();
     let others = safety::able_others(members, target.id);
-    let another = case.leaving.successor.as_ref() != Some(&case.leaving.node);
-    let successor = case.leaving.successor.is_some() && another;
+    let another = case.removal.successor.as_ref() != Some(&case.removal.node);
+    let successor = case.removal.successor.is_some() && another;
     let joins_first =
         quorum::replacement(voters, others, safety::able(target)) == Replacement::JoinFirst;
     let joins = successor && joins_first && quorum::can_add(voters, others + 1);
     if quorum::can_remove(voters, others) || joins {
         return None;
     }
-    Some(would_lose(case, voters, others))
+    Some(quorum_loss(case, voters, others))
 }
 
-fn would_lose(case: &Case<'_>, voters: usize, healthy: usize) -> Problem {
-    let stay = voters - 1;
-    let what = match stay {
-        0 => format!("{} is the last voter: its data is the cluster", name(case)),
-        _ => format!(
-            "without {} {healthy} of {stay} voters would be healthy; {} are needed",
-            name(case),
-            quorum::quorum(stay)
-        ),
-    };
-    Problem::new(QUORUM, what).at(name(case)).next(match stay {
+fn quorum_loss(case: &Case<'_>, voters: usize, healthy: usize) -> Problem {
+    let remaining = voters - 1;
+    let what = match remaining {
         0 => format!(
-            "let another take its place: quorate node replace {} NEW",
+            "{} is the last voter, and removing it would destroy the cluster's data",
             name(case)
         ),
         _ => format!(
-            "bring the others up first: quorate status {}",
-            case.record.name
+            "without {}, {healthy} of {remaining} voters would be healthy; {} are needed",
+            name(case),
+            quorum::quorum(remaining)
         ),
-    })
+    };
+    Problem::new(QUORUM, what)
+        .at(name(case))
+        .next(match remaining {
+            0 => format!(
+                "replace it instead: quorate node replace {} NEW",
+                name(case)
+            ),
+            _ => format!(
+                "restore the other members first: quorate status {}",
+                case.record.name
+            ),
+        })
 }
 
-/// Nobody gives a list that a majority agrees on: then nothing can be removed either.
-fn undecided(case: &Case<'_>) -> Problem {
+/// The refusal when no member returns a member list that a majority agrees on.
+fn no_quorum(case: &Case<'_>) -> Problem {
     let members: Vec<&SpecNode> = case.record.spec.members().collect();
     let answers = |node: &&&SpecNode| {
         let name = NodeName(node.config.name.clone());
@@ -151,15 +156,15 @@ fn undecided(case: &Case<'_>) -> Problem {
     Problem::new(
         QUORUM,
         format!(
-            "{answering} of {} voters answer; {} have to agree before one is removed",
+            "{answering} of {} voters respond; {} are needed to remove a member",
             members.len(),
             quorum::quorum(members.len())
         ),
     )
     .at(case.record.name.clone())
-    .because("without a majority etcd takes no change of its members")
+    .because("etcd cannot change its membership without a quorum")
     .next(format!(
-        "bring members back: quorate status {0}; if they are lost for good: quorate recover --cluster {0} --without NODE,NODE",
+        "restore the failed members: quorate status {0}; if they will not come back: quorate recover --cluster {0} --without NODE,NODE",
         case.record.name
     ))
 }

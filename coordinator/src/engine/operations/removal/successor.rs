@@ -17,7 +17,7 @@ pub struct PendingSuccessor {
     seen: Observation,
 }
 
-/// None: what is asked for is something else.
+/// Returns `None` unless the request resumes a replacement whose old node is already gone.
 pub fn awaited(
     admission: &Admission<'_>,
     request: &RemovalRequest,
@@ -37,9 +37,12 @@ pub fn awaited(
         return Ok(None);
     };
     if !request.address.is_empty() && request.address != new.address {
-        let what = format!("{} is to join as {} already", new.name, new.address);
+        let what = format!(
+            "{} is already set to join with the address {}",
+            new.name, new.address
+        );
         let next = format!(
-            "leave the address out, or first: quorate node remove {}",
+            "omit --address, or remove it first: quorate node remove {}",
             new.name
         );
         return Err(Problem::new("invalid-address", what)
@@ -50,7 +53,7 @@ pub fn awaited(
     Ok(Some(PendingSuccessor { entry, seen }))
 }
 
-/// By what it has reported last, however long ago.
+/// Decides from the node's last report, however old it is.
 fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
     let agent = shared.agents.get(node);
     let marks = agent.and_then(|it| it.report.as_ref()?.marks.clone());
@@ -71,7 +74,7 @@ impl PendingSuccessor {
             quorum,
             stages,
             warnings: vec![format!(
-                "{old} is no part of the cluster: nothing is removed, and {new} joins"
+                "{old} is not in the cluster: nothing is removed, and {new} joins"
             )],
             ..PlanRemovalResponse::default()
         }
@@ -79,15 +82,21 @@ impl PendingSuccessor {
 
     pub async fn begin(self, admission: &Admission<'_>) -> Result<ApplyResponse, Problem> {
         let Entry { value, revision } = self.entry;
-        // What an earlier try found is looked at anew.
-        let anew = Transaction::new().delete_all(Prefix::under(Kind::Finding, &[&value.name]));
+        // Discard the findings of earlier attempts, so that the preflight checks run again.
+        let transaction =
+            Transaction::new().delete_all(Prefix::under(Kind::Finding, &[&value.name]));
         admission
-            .begin(OperationKind::NodeReplace, value, Some(revision), anew)
+            .begin(
+                OperationKind::NodeReplace,
+                value,
+                Some(revision),
+                transaction,
+            )
             .await
     }
 }
 
-/// It takes the old one's roles, and its place in the file.
+/// Adds the replacement to the desired state, with the old node's roles and its position in the cluster file.
 pub fn place_successor(
     shared: &Shared,
     updated: &mut ClusterRecord,
@@ -98,18 +107,18 @@ pub fn place_successor(
         if !request.address.is_empty() && request.address != old.config.address {
             return Err(Problem::new(
                 "invalid-address",
-                "a machine of the same name comes under the same address",
+                "a replacement with the same name must use the same address",
             )
             .at(request.address.clone())
-            .next("give the new machine a name of its own, or leave the address out"));
+            .next("give the new machine a different name, or omit --address"));
         }
         return Ok(());
     }
-    if is_pending_already(shared, updated, old, request)? {
+    if is_already_pending(shared, updated, old, request)? {
         return Ok(());
     }
     let mut new = old.clone();
-    new.config.name = named(&request.successor)?;
+    new.config.name = validated_name(&request.successor)?;
     new.config.address = address(shared, updated, request)?;
     let at = updated.spec.nodes.iter().position(|it| it == old);
     updated.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
@@ -120,16 +129,16 @@ pub fn place_successor(
     }
 }
 
-fn named(name: &str) -> Result<String, Problem> {
+fn validated_name(name: &str) -> Result<String, Problem> {
     if resolve::is_name(name) {
         return Ok(name.to_owned());
     }
-    let what = "not a node's name: lower-case letters, digits, '-' and '.'";
+    let what = "invalid node name: use lower-case letters, digits, '-' and '.'";
     Err(Problem::new("invalid-name", what).at(name))
 }
 
-/// Whether an earlier try has put it into the wish, and it has not joined since.
-fn is_pending_already(
+/// Whether an earlier attempt added the replacement to the desired state, and it has not joined yet.
+fn is_already_pending(
     shared: &Shared,
     updated: &ClusterRecord,
     old: &SpecNode,
@@ -145,11 +154,11 @@ fn is_pending_already(
     if joined || moved || roles(new) != roles(old) {
         return Err(Problem::new(
             "invalid-name",
-            format!("{} is part of the cluster already", new.name),
+            format!("{} is already in the cluster", new.name),
         )
         .at(new.name.clone())
         .next(format!(
-            "to do without {0}: quorate node remove {0}",
+            "to remove {0} without a replacement: quorate node remove {0}",
             old.name
         )));
     }
@@ -175,8 +184,9 @@ fn address(
     };
     let Some(text) = text else {
         return invalid(
-            "no address: none is given, and its agent has reported none".to_owned(),
-            "add --address, or enrol it first: quorate token create --node NAME",
+            "the replacement has no address: none was given, and its agent has not reported one"
+                .to_owned(),
+            "add --address, or enroll it first: quorate token create --node NAME",
         );
     };
     let ip: IpAddr = match text.parse() {
@@ -185,7 +195,7 @@ fn address(
     };
     if ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() {
         return invalid(
-            format!("{ip} is not an address that others reach"),
+            format!("{ip} is not reachable from other nodes"),
             "add --address",
         );
     }
@@ -193,7 +203,7 @@ fn address(
     if let Some(other) = updated.spec.nodes.iter().find(|it| it.config.address == ip) {
         return invalid(
             format!("{ip} is the address of {}", other.config.name),
-            "a machine that comes back under the same address keeps its name: quorate node replace NAME",
+            "to reuse an address, keep the node's name: quorate node replace NAME",
         );
     }
     Ok(ip)

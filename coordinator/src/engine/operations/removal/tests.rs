@@ -1,4 +1,4 @@
-//! Removals and replacements over a small world, in virtual time.
+//! Tests removals and replacements against fake nodes, in virtual time.
 
 use crate::engine::api::Engine;
 use crate::engine::state::SlotRecord;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 mod kubernetes;
-mod recalled;
-mod replaced;
+mod replacement;
+mod restart;
+mod revocation;
 mod settings;
-mod shown;
-mod shut_out;
+mod wait_reasons;
 
-const WHO: &str = "admin/test";
+const CALLER: &str = "admin/test";
 const TICK: Duration = Duration::from_millis(20);
 
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
@@ -54,15 +54,21 @@ fn replacement(node: &str, successor: &str, address: &str) -> RemovalRequest {
 }
 
 async fn begin(engine: &Engine, request: RemovalRequest) -> String {
-    let begun = engine.remove_node(WHO, request).await;
-    begun.expect("begun").operation
+    let started = engine.remove_node(CALLER, request).await;
+    started.expect("started").operation
 }
 
 async fn refused(engine: &Engine, request: RemovalRequest) -> Problem {
-    let plan = engine.plan_removal(WHO, request.clone()).await;
-    let shown = plan.expect("a plan").refusals;
-    let problem = engine.remove_node(WHO, request).await.expect_err("refused");
-    assert!(shown.iter().any(|it| it.code == problem.code), "{shown:?}");
+    let plan = engine.plan_removal(CALLER, request.clone()).await;
+    let planned = plan.expect("a plan").refusals;
+    let problem = engine
+        .remove_node(CALLER, request)
+        .await
+        .expect_err("refused");
+    assert!(
+        planned.iter().any(|it| it.code == problem.code),
+        "{planned:?}"
+    );
     problem
 }
 
@@ -71,8 +77,8 @@ async fn power_off(world: &World, node: &str) {
     tokio::time::sleep(Duration::from_secs(60)).await;
 }
 
-/// Names of the stored wish.
-fn cached_cluster(engine: &Engine) -> Vec<String> {
+/// The node names in the desired state. Asserts that no removal is active.
+fn desired_nodes(engine: &Engine) -> Vec<String> {
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     assert!(
         record.active.removal().is_none(),
@@ -83,7 +89,7 @@ fn cached_cluster(engine: &Engine) -> Vec<String> {
     nodes.map(|node| node.config.name.clone()).collect()
 }
 
-/// Orders since then, as "kind node".
+/// The orders from index `since` on, as "kind node".
 fn orders(world: &World, since: usize) -> Vec<String> {
     let state = world.state();
     let done = state.done[since..].iter();
@@ -97,10 +103,13 @@ fn in_pool(world: &World, node: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_living_member_leaves_in_order_and_may_come_back() {
+async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     let (world, _store, engine) = formed(&THREE).await;
     let before = world.state().done.len();
-    let plan = engine.plan_removal(WHO, removal("n1")).await.expect("plan");
+    let plan = engine
+        .plan_removal(CALLER, removal("n1"))
+        .await
+        .expect("plan");
     let numbers = |it: &QuorumEffect| (it.voters, it.quorum, it.tolerance);
     let effects: Vec<_> = plan.quorum.iter().map(numbers).collect();
     assert_eq!(effects, [(3, 2, 1), (2, 2, 0)], "{plan:#?}");
@@ -109,11 +118,11 @@ async fn a_living_member_leaves_in_order_and_may_come_back() {
         "{plan:#?}"
     );
 
-    // The founder and leader, too.
+    // n1 is also the bootstrap node and the leader.
     let operation = begin(&engine, removal("n1")).await;
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n2", "n3"]);
-    assert_eq!(cached_cluster(&engine), ["n2", "n3", "lb"]);
+    assert_eq!(desired_nodes(&engine), ["n2", "n3", "lb"]);
     let orders = orders(&world, before);
     let removed = orders.iter().position(|it| it.starts_with("remove-member"));
     let at = |order: &str| orders.iter().position(|it| it == order);
@@ -130,14 +139,17 @@ async fn a_living_member_leaves_in_order_and_may_come_back() {
     assert!(drained.is_empty(), "etcd has no pods: {drained:?}");
     assert_eq!(world.state().revoked, ["n1"]);
 
-    // A file without it changes nothing; with it, it joins again.
+    // A file without n1 changes nothing, and a file with n1 joins it again.
     let (_, nothing) = apply(&engine, file(&["n2", "n3"])).await.expect("applied");
     assert!(nothing);
     world.enroll("n1", "n1-again");
     let (operation, _) = apply(&engine, file(&THREE)).await.expect("applied");
-    // Its session is another one, which was told nothing of the last.
+    // The new session has to be told the report interval again.
     let paced = || world.state().nodes["n1"].paced_ms;
-    until("n1 to report as at work", || paced() == REPORT_AT_WORK_MS).await;
+    until("n1 to use the faster report interval", || {
+        paced() == REPORT_AT_WORK_MS
+    })
+    .await;
     done(&engine, &operation).await;
     assert_eq!(voters(&world), THREE);
     let again = |kind: &str| world.state().done.iter().filter(|it| it.1 == kind).count();
@@ -145,19 +157,19 @@ async fn a_living_member_leaves_in_order_and_may_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_have_time_to_end_before_it_stops() {
+async fn connections_drain_before_the_member_stops() {
     let (world, _store, engine) = formed(&THREE).await;
     begin(&engine, removal("n3")).await;
     until("out of the pool", || !in_pool(&world, "n3")).await;
     let out = world.now_ms();
     until("stopped", || !world.state().nodes["n3"].etcd_started).await;
-    let given = world.now_ms() - out;
+    let elapsed = world.now_ms() - out;
     let least = quorate_planner::leaving::CONNECTIONS_END_MS;
-    assert!(given >= least, "{given} ms");
+    assert!(elapsed >= least, "{elapsed} ms");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_member_goes_on_the_operators_word() {
+async fn a_dead_member_is_removed_with_the_dead_flag() {
     let (world, _store, engine) = formed(&THREE).await;
     let dead = |node: &str| RemovalRequest {
         dead: true,
@@ -172,15 +184,15 @@ async fn a_dead_member_goes_on_the_operators_word() {
     let operation = begin(&engine, dead("n3")).await;
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
-    assert_eq!(cached_cluster(&engine), ["n1", "n2", "lb"]);
+    assert_eq!(desired_nodes(&engine), ["n1", "n2", "lb"]);
     let orders = orders(&world, before);
     assert!(!orders.iter().any(|it| it.ends_with("n3")), "{orders:?}");
     assert_eq!(world.state().revoked, ["n3"]);
 }
 
-/// Its join holds the membership change until it serves, which it never will.
+/// The join holds the membership lock until the node serves, which it never will.
 #[tokio::test(start_paused = true)]
-async fn a_joiner_that_died_with_its_vote_goes_on_the_operators_word() {
+async fn a_node_that_died_after_promotion_can_be_removed() {
     let (world, store, engine) = formed(&THREE).await;
     power_off(&world, "n3").await;
     let change = Change {
@@ -202,13 +214,13 @@ async fn a_joiner_that_died_with_its_vote_goes_on_the_operators_word() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_quorum_is_refused_with_the_numbers() {
+async fn a_quorum_refusal_shows_the_voter_counts() {
     let (world, _store, engine) = formed(&THREE).await;
     power_off(&world, "n2").await;
-    let refused_living = refused(&engine, removal("n3")).await;
-    assert_eq!(refused_living.code, "refused-quorum-loss");
+    let one_down = refused(&engine, removal("n3")).await;
+    assert_eq!(one_down.code, "refused-quorum-loss");
     let numbers = "1 of 2 voters would be healthy; 2 are needed";
-    assert!(refused_living.what.contains(numbers), "{refused_living}");
+    assert!(one_down.what.contains(numbers), "{one_down}");
     power_off(&world, "n3").await;
     let request = RemovalRequest {
         dead: true,
@@ -216,13 +228,13 @@ async fn a_lost_quorum_is_refused_with_the_numbers() {
     };
     let two_down = refused(&engine, request).await;
     assert_eq!(two_down.code, "refused-quorum-loss");
-    let numbers = "1 of 3 voters answer; 2 have to agree";
+    let numbers = "1 of 3 voters respond; 2 are needed";
     assert!(two_down.what.contains(numbers), "{two_down}");
     assert_eq!(voters(&world).len(), 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_done_is_refused_before_anything_changes() {
+async fn invalid_requests_are_refused_before_any_change() {
     let (world, _store, engine) = formed(&THREE).await;
     let before = world.state().done.len();
     for (request, code) in [
@@ -235,7 +247,7 @@ async fn what_cannot_be_done_is_refused_before_anything_changes() {
         (replacement("n1", "n9", ""), "invalid-address"),
         (replacement("n1", "", "10.0.0.9"), "invalid-address"),
     ] {
-        let problem = engine.remove_node(WHO, request.clone()).await;
+        let problem = engine.remove_node(CALLER, request.clone()).await;
         let problem = problem.expect_err(code);
         let found = problem.code == code || problem.cause.contains("own address");
         assert!(found, "{request:?}: {problem}");
@@ -244,12 +256,15 @@ async fn what_cannot_be_done_is_refused_before_anything_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn everything_else_waits_for_a_removal() {
+async fn a_removal_excludes_other_operations() {
     let (world, _store, engine) = formed(&THREE).await;
     let operation = begin(&engine, removal("n3")).await;
-    let asked_again = begin(&engine, removal("n3")).await;
-    assert_eq!(asked_again, operation, "the same word begins nothing new");
-    let other = engine.remove_node(WHO, removal("n2")).await;
+    let repeated = begin(&engine, removal("n3")).await;
+    assert_eq!(
+        repeated, operation,
+        "a repeated request starts no new operation"
+    );
+    let other = engine.remove_node(CALLER, removal("n2")).await;
     assert_eq!(other.expect_err("one at a time").code, "refused-busy");
     let applied = apply(&engine, file(&THREE)).await.expect_err("apply");
     assert_eq!(applied.code, "refused-busy");
@@ -261,21 +276,24 @@ async fn everything_else_waits_for_a_removal() {
         }),
         ..RotateEndpointRequest::default()
     };
-    let rotated = engine.rotate_endpoint(WHO, rotation.clone()).await;
+    let rotated = engine.rotate_endpoint(CALLER, rotation.clone()).await;
     assert_eq!(rotated.expect_err("rotation").code, "refused-busy");
     let renewal = RenewClusterCertificatesRequest {
         cluster: "c".into(),
         nodes: Vec::new(),
     };
-    let renewed = engine.renew_cluster_certificates(WHO, renewal).await;
+    let renewed = engine.renew_cluster_certificates(CALLER, renewal).await;
     assert_eq!(renewed.expect_err("renewal").code, "refused-busy");
     done(&engine, &operation).await;
 
-    // And the other way round.
-    let begun = engine.rotate_endpoint(WHO, rotation).await.expect("begun");
-    let busy = engine.remove_node(WHO, removal("n2")).await;
+    // A rotation also blocks a removal.
+    let started = engine
+        .rotate_endpoint(CALLER, rotation)
+        .await
+        .expect("started");
+    let busy = engine.remove_node(CALLER, removal("n2")).await;
     assert_eq!(busy.expect_err("rotating").code, "refused-busy");
-    done(&engine, &begun.operation).await;
+    done(&engine, &started.operation).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
@@ -287,7 +305,7 @@ async fn a_removal_that_fails_early_leaves_the_member_in_place() {
     let record = end(&engine, &operation).await;
     assert_eq!(record.state.word(), "failed");
     assert_eq!(voters(&world), THREE);
-    assert_eq!(cached_cluster(&engine), ["n1", "n2", "n3", "lb"]);
+    assert_eq!(desired_nodes(&engine), ["n1", "n2", "n3", "lb"]);
     until("back in the pool", || in_pool(&world, "n3")).await;
     world.state().refused.clear();
     let operation = begin(&engine, removal("n3")).await;
@@ -296,7 +314,7 @@ async fn a_removal_that_fails_early_leaves_the_member_in_place() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removal_that_etcd_refuses_gives_the_slot_back_and_is_gone_on_with() {
+async fn a_removal_that_etcd_refuses_releases_the_lock_and_can_be_resumed() {
     let (world, _store, engine) = formed(&THREE).await;
     world.state().refused.insert("remove-member");
     let operation = begin(&engine, removal("n3")).await;
@@ -306,7 +324,7 @@ async fn a_removal_that_etcd_refuses_gives_the_slot_back_and_is_gone_on_with() {
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     assert!(
         record.active.removal().is_some_and(|it| it.stopped),
-        "it serves no more"
+        "it has stopped serving"
     );
     world.state().refused.clear();
     let operation = begin(&engine, removal("n3")).await;
@@ -314,9 +332,9 @@ async fn a_removal_that_etcd_refuses_gives_the_slot_back_and_is_gone_on_with() {
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
-/// It dies after it was taken out of etcd: said to be dead, the same removal ends.
+/// The node dies after its removal from etcd. Repeating the command with `--dead` completes the removal.
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_dies_on_its_way_out_is_given_up_by_the_operator() {
+async fn a_node_that_dies_during_removal_can_be_declared_dead() {
     let (world, _store, engine) = formed(&THREE).await;
     world.state().nodes.get_mut("n3").expect("n3").dies_at = Some("reset");
     begin(&engine, removal("n3")).await;
@@ -329,18 +347,18 @@ async fn a_machine_that_dies_on_its_way_out_is_given_up_by_the_operator() {
     };
     let operation = begin(&engine, request).await;
     done(&engine, &operation).await;
-    assert_eq!(cached_cluster(&engine), ["n1", "n2", "lb"]);
+    assert_eq!(desired_nodes(&engine), ["n1", "n2", "lb"]);
     assert_eq!(engine.shared.pending("c").expect("store").len(), 0);
 }
 
-/// What storage says holds the removal back, with the reason; a yes lets it go on.
+/// A failing storage check blocks the removal and its reason is shown. The removal continues once the check passes.
 #[tokio::test(start_paused = true)]
-async fn storage_holds_a_removal_back_until_it_is_well() {
+async fn the_storage_check_blocks_a_removal_until_it_passes() {
     let with_check = |members: &[&str]| {
         let check = "storage: {check: {command: [/usr/local/sbin/storage-ok]}}\n";
         format!("{}{check}", file(members))
     };
-    for waived in [false, true] {
+    for skip_check in [false, true] {
         let world = World::new(&["n1", "n2", "n3", "lb"]);
         let store = Arc::new(Store::in_memory());
         let engine = start(&world, &store);
@@ -350,36 +368,36 @@ async fn storage_holds_a_removal_back_until_it_is_well() {
             file: text.replace("storage-ok", "anything"),
             ..PlanRequest::default()
         };
-        let shown = engine.plan(WHO, plan.clone()).await.expect("a plan");
+        let planned = engine.plan(CALLER, plan.clone()).await.expect("a plan");
         let request = ApplyRequest {
             plan: Some(plan),
-            expected_revision: shown.revision,
+            expected_revision: planned.revision,
         };
         let denied = engine.apply("operator/bob", request).await;
         assert_eq!(denied.expect_err("denied").code, "denied-storage-command");
         world.state().storage = Some("1 of 3 copies".to_owned());
         let request = RemovalRequest {
             node: "n3".into(),
-            without_storage: waived,
+            without_storage: skip_check,
             ..RemovalRequest::default()
         };
         let operation = begin(&engine, request).await;
-        if !waived {
+        if !skip_check {
             tokio::time::sleep(Duration::from_secs(120)).await;
             assert_eq!(voters(&world), ["n1", "n2", "n3"]);
             let status = engine.status("admin/test", StatusRequest::default()).await;
             let waits = status.expect("a status").clusters[0].waiting_on.join("; ");
             assert!(
-                waits.contains("cannot do without n3: 1 of 3 copies"),
+                waits.contains("refuses to take n3 down: 1 of 3 copies"),
                 "{waits}"
             );
             let stopped = world.state().done.iter().any(|it| it.1 == "stop-serving");
-            assert!(!stopped, "taken down against its word");
+            assert!(!stopped, "stopped although the storage check failed");
             world.state().storage = None;
         }
         done(&engine, &operation).await;
         assert_eq!(voters(&world), ["n1", "n2"]);
         let asked = world.state().done.iter().any(|it| it.1 == "check-storage");
-        assert_eq!(asked, !waived);
+        assert_eq!(asked, !skip_check);
     }
 }

@@ -9,7 +9,7 @@ use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{ActiveOperation, Facts, Intent, Shutdown, Wanted};
 use quorate_proto::v1::*;
 
-/// What was asked for, looked at.
+/// A validated request to stop or start a cluster.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
     pub intent: Intent,
@@ -35,16 +35,17 @@ pub async fn begin(
         return Ok(admission::nothing_to_do());
     }
     if !request.on && record.active.shutdown().is_none() {
-        let against = storage::check_before_stop(shared, &record, &proposal.facts).await;
-        against.map_or(Ok(()), Err)?;
+        let refusal = storage::check_before_stop(shared, &record, &proposal.facts).await;
+        refusal.map_or(Ok(()), Err)?;
     }
-    let saves = !request.on && !request.without_snapshot && record.active.shutdown().is_none();
-    if saves && snapshots::possible(shared, &record) {
+    let needs_snapshot =
+        !request.on && !request.without_snapshot && record.active.shutdown().is_none();
+    if needs_snapshot && snapshots::possible(shared, &record) {
         let request = CreateSnapshotRequest {
             cluster: record.name.clone(),
         };
         let saved = snapshots::create(shared, admission.caller, &request).await;
-        saved.map_err(not_saved)?;
+        saved.map_err(snapshot_failed)?;
     }
     let (wanted, since) = (proposal.wanted, shared.now());
     let updated = record.with(ActiveOperation::Shutdown(Shutdown { wanted, since }));
@@ -52,20 +53,20 @@ pub async fn begin(
         true => OperationKind::ClusterStart,
         false => OperationKind::ClusterStop,
     };
-    // Nobody joins or leaves in between.
+    // Fail if a membership change has started meanwhile.
     let transaction = Transaction::new().absent(Key::slot(&updated.name));
     let known = Some(proposal.entry.revision);
     admission.begin(kind, updated, known, transaction).await
 }
 
-fn not_saved(problem: Problem) -> Problem {
+fn snapshot_failed(problem: Problem) -> Problem {
     Problem::new(
         "refused-no-snapshot",
-        "etcd could not be saved, so that nothing was stopped",
+        "the etcd snapshot failed, so the cluster was not stopped",
     )
     .at(problem.r#where)
     .because(problem.what)
-    .next("correct it, or stop without a snapshot: --no-snapshot")
+    .next("fix the cause, or stop without a snapshot: --no-snapshot")
 }
 
 pub fn consider(admission: &Admission<'_>, request: &PowerRequest) -> Result<Proposal, Problem> {
@@ -76,9 +77,9 @@ pub fn consider(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
         Wanted::Stopped
     };
     let entry = shared.cluster_entry(&request.cluster)?;
-    // The way there can be turned round at any time; that is the one change that a stopped cluster takes.
-    let present = entry.value.active.shutdown().map(|it| it.wanted);
-    let entry = match (present, wanted) {
+    // A stop or a start can be reversed at any time. A stopped cluster accepts no other change.
+    let current = entry.value.active.shutdown().map(|it| it.wanted);
+    let entry = match (current, wanted) {
         (Some(Wanted::Stopped | Wanted::Running), _) | (None, Wanted::Running) => entry,
         (Some(Wanted::Forgotten), _) | (None, Wanted::Stopped | Wanted::Forgotten) => {
             admission.idle(&request.cluster)?
@@ -105,7 +106,7 @@ pub fn consider(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
     })
 }
 
-/// A start could form nothing.
+/// A cluster that is not bootstrapped could not be started again.
 fn unformed(record: &ClusterRecord) -> Option<Problem> {
     let unformed = || refusals::unformed(&record.name);
     record.founder.is_none().then(unformed)

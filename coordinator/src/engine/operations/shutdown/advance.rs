@@ -26,7 +26,7 @@ pub async fn advance(
         }
         (Wanted::Running, operation) => {
             cx.troubles.clear();
-            cx.log(view, "", "the cluster runs again");
+            cx.log(view, "", "the cluster is running again");
             let record = view.record.idle();
             match operation {
                 Some(_) => completion::succeed(cx, view, record).await?,
@@ -37,7 +37,7 @@ pub async fn advance(
     Ok(Effect::Changed)
 }
 
-/// The last write of the cluster. Its operations and the audit log stay.
+/// Deletes the cluster from the store. Its operations and the audit log are kept.
 async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
     let name = &cx.cluster;
     let ended = completion::ended(cx, view, OperationState::Done);
@@ -58,7 +58,7 @@ async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
         cx.log(view, "", "the cluster is forgotten");
         completion::report_end(cx, operation);
     }
-    // Another one of this name may begin at any time.
+    // A new cluster with the same name can be created at any time.
     cx.shared.timers.remove(&cx.cluster);
     cx.shared.storage.remove(&cx.cluster);
     cx.shared.snapshot_failures.remove(&cx.cluster);

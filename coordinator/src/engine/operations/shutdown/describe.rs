@@ -43,8 +43,12 @@ fn stage(group: &[&NodeIntent], proposal: &Proposal) -> PlanStage {
         down == Observed::Known(proposal.wanted == Wanted::Stopped)
     };
     let steps = group.iter().filter(|node| !stopped(node)).map(|node| {
-        let away = !proposal.facts.node(&node.name).connected;
-        let suffix = if away { ", when it can be reached" } else { "" };
+        let disconnected = !proposal.facts.node(&node.name).connected;
+        let suffix = if disconnected {
+            ", when it can be reached"
+        } else {
+            ""
+        };
         let step = kind.properties();
         plan::step(
             &node.name.0,
@@ -65,28 +69,28 @@ fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec
     let mut warnings = Vec::new();
     if record.active.shutdown().is_none() {
         warnings.push(match () {
-            () if request.without_snapshot => "etcd is not saved before".to_owned(),
+            () if request.without_snapshot => {
+                "no etcd snapshot is taken before the stop".to_owned()
+            }
             () if snapshots::possible(shared, record) => {
-                "etcd is saved first, on members' disks".to_owned()
+                "an etcd snapshot is saved on the members' disks first".to_owned()
             }
-            () => {
-                "no member answers with a quorum behind it: etcd cannot be saved before".to_owned()
-            }
+            () => "no etcd member reports a quorum, so no snapshot can be taken before the stop"
+                .to_owned(),
         });
     }
     if record.spec.storage.is_some() && record.active.shutdown().is_none() {
-        warnings.push("storage is asked first, and may refuse".to_owned());
-        warnings.push("storage that runs in pods ends together with those that use it: scale these down first".to_owned());
+        warnings.push("the storage check runs first, and may refuse the stop".to_owned());
+        warnings.push("storage that runs in pods stops at the same time as the workloads that use it: scale those down first".to_owned());
     }
     if record.spec.is_kubeadm() {
         warnings.push(
-            "pods are not moved or deleted: their processes are told to end, and have 30 s"
-                .to_owned(),
+            "pods are not moved or deleted: their processes get 30 s to terminate".to_owned(),
         );
     }
     if matches!(proposal.facts.etcd.list, MemberList::Known(_)) {
         warnings.push(
-            "the cluster serves nobody until it is started again; a reboot does not start it"
+            "the cluster is unavailable until it is started again; a reboot does not start it"
                 .to_owned(),
         );
     }

@@ -13,10 +13,10 @@ use quorate_proto::v1::*;
 
 struct Proposal {
     entry: Entry<ClusterRecord>,
-    /// Nodes that are to be reset.
+    /// The nodes to reset.
     reset: Vec<String>,
-    /// Those that would be if they could be reached.
-    away: Vec<String>,
+    /// The nodes that need a reset but are unreachable.
+    disconnected: Vec<String>,
     refusals: Vec<Problem>,
 }
 
@@ -56,8 +56,8 @@ pub async fn begin(
         return Err(
             Problem::new("denied-forget", "only an admin may forget a cluster")
                 .at(request.forget.clone())
-                .because("what it holds may be lost with it")
-                .next("ask an admin: quorate certificates issued 'admin/*' names them"),
+                .because("the cluster's data may be lost")
+                .next("ask an admin; to list the admins: quorate certificates issued 'admin/*'"),
         );
     }
     let proposal = consider(admission.shared, request)?;
@@ -85,28 +85,28 @@ fn consider(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem
     let record = &entry.value;
     let facts = Observation::of(shared, record)?.facts;
     let names = record.spec.nodes.iter().map(|node| &node.config.name);
-    let (reset, away) = names
+    let (reset, disconnected) = names
         .filter(|name| request.reset && !facts.is_clean(&NodeName((*name).clone())))
         .cloned()
         .partition(|name| facts.node(&NodeName(name.clone())).connected);
-    let refusals = fenced(record).filter(|_| !request.reset);
+    let refusals = fencing_refusal(record).filter(|_| !request.reset);
     Ok(Proposal {
         refusals: refusals.into_iter().collect(),
         reset,
-        away,
+        disconnected,
         entry,
     })
 }
 
-/// They would stop their pods some time after the coordinator is gone, which nobody would think of by then.
-fn fenced(record: &ClusterRecord) -> Option<Problem> {
+/// Refuses while fencing is armed, because the nodes would unexpectedly stop their pods once the coordinator is gone.
+fn fencing_refusal(record: &ClusterRecord) -> Option<Problem> {
     (record.isolation.fence_ms > 0 && !record.isolation.armed.is_empty()).then(|| {
         Problem::new(
             "refused-fenced",
-            "its nodes stop their pods when the coordinator cannot see them",
+            "fencing is enabled: the cluster's nodes stop their pods when they are isolated",
         )
         .at(record.name.clone())
-        .next("take deadNodes out of the cluster file and apply it, then ask again; or have the nodes reset: --reset")
+        .next("remove deadNodes from the cluster file, apply it and retry; or reset the nodes: --reset")
     })
 }
 
@@ -115,19 +115,19 @@ fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
     let mut warnings = Vec::new();
     if request.reset && record.founder.is_some() {
         warnings.push(format!(
-            "all that the cluster holds is lost; to save etcd before: quorate snapshot create --cluster {}",
+            "all of the cluster's data will be lost; to save etcd first: quorate snapshot create --cluster {}",
             record.name
         ));
     }
-    if !proposal.away.is_empty() {
+    if !proposal.disconnected.is_empty() {
         warnings.push(format!(
-            "cannot be reached, and keep what they run: {}",
-            proposal.away.join(", ")
+            "these nodes cannot be reached and are not reset: {}",
+            proposal.disconnected.join(", ")
         ));
     }
     if !request.reset && record.founder.is_some() {
         warnings.push(
-            "machines are left as they are, and go on by themselves; none can join another cluster before it is reset"
+            "the machines keep running unmanaged, and must be reset before they can join another cluster"
                 .to_owned(),
         );
     }

@@ -1,4 +1,4 @@
-//! What only one control plane knows of a Kubernetes cluster, when nodes leave.
+//! Tests removals from a Kubernetes cluster, where some state is recorded on only one control plane.
 
 use super::*;
 use crate::engine::tests::{apply_with_attachments, done};
@@ -6,7 +6,7 @@ use crate::engine::tests::{apply_with_attachments, done};
 const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "lb"];
 const WORKER: &str = "  - {name: n4, address: 10.0.0.4, roles: [worker], labels: {tier: app}}\n";
 
-/// These control planes and the worker, with an add-on of that name.
+/// Applies a file with these control planes, the worker, and an add-on with this name.
 async fn applied(engine: &Engine, members: &[&str], addon: &str) {
     let kubeadm = "distribution: kubeadm\nversion: v1.33.13\nkubernetes: {addons: [addon.yaml]}";
     let text = file(members).replace("distribution: etcd", kubeadm);
@@ -39,7 +39,7 @@ fn ordered(world: &World, kind: &str) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn add_ons_are_not_applied_again_when_the_founder_has_left() {
+async fn add_ons_are_not_reapplied_after_the_bootstrap_node_is_removed() {
     let (world, engine) = formed().await;
     done(&engine, &begin(&engine, removal("n1")).await).await;
     applied(&engine, &THREE[1..], "first").await;
@@ -49,7 +49,7 @@ async fn add_ons_are_not_applied_again_when_the_founder_has_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_is_labelled_anew_although_a_member_missed_that_it_left() {
+async fn a_rejoined_node_is_labelled_although_a_control_plane_missed_its_removal() {
     let (world, engine) = formed().await;
     assert_eq!(ordered(&world, "configure-node"), ["n1"]);
     power_off(&world, "n1").await;

@@ -1,4 +1,4 @@
-//! Settings that do not reach joined nodes, from the change of the file until the nodes are replaced.
+//! Tests settings that cannot be applied to joined nodes, and that stay pending until those nodes are replaced.
 
 use super::*;
 use crate::engine::state::ClusterRecord;
@@ -33,7 +33,7 @@ fn lines(pending: &[PendingSettings]) -> Vec<String> {
     pending.iter().map(line).collect()
 }
 
-/// What the operation ends with.
+/// Applies the file, and returns the settings that are still pending.
 async fn applied(engine: &Engine, file: String) -> Vec<String> {
     let (operation, _) = apply(engine, file).await.expect("applied");
     done(engine, &operation).await;
@@ -45,7 +45,7 @@ async fn plan(engine: &Engine, file: String) -> PlanResponse {
         file,
         ..PlanRequest::default()
     };
-    engine.plan(WHO, request).await.expect("a plan")
+    engine.plan(CALLER, request).await.expect("a plan")
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,10 +1,10 @@
-//! The coordinator dies between the revocation of a node that has left and the end of its removal.
+//! The coordinator dies after it has revoked a node's certificate, but before the removal ends.
 
 use super::*;
 use crate::engine::tests::done;
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_needed_no_reset_is_not_waited_for_afterwards() {
+async fn a_revoked_node_that_needed_no_reset_is_not_waited_for() {
     let (world, store, engine) = formed(&THREE).await;
     if let Some(node) = world.state().nodes.get_mut("n3") {
         (node.marks, node.etcd_started) = (Marks::default(), false);
@@ -17,5 +17,5 @@ async fn a_machine_that_needed_no_reset_is_not_waited_for_afterwards() {
     world.state().refused.clear();
     let engine = start(&world, &store);
     done(&engine, &operation).await;
-    assert_eq!(cached_cluster(&engine), ["n1", "n2", "lb"]);
+    assert_eq!(desired_nodes(&engine), ["n1", "n2", "lb"]);
 }

@@ -1,11 +1,11 @@
-//! Members whose place another machine takes.
+//! Tests `quorate node replace`.
 
 use super::*;
 use crate::engine::agents::AgentEvent;
 use crate::engine::tests::{converge, done};
 
 #[tokio::test(start_paused = true)]
-async fn the_founder_is_replaced_by_a_machine_of_the_same_name() {
+async fn the_bootstrap_node_is_replaced_by_a_machine_with_the_same_name() {
     for enrolled_before in [true, false] {
         let (world, _store, engine) = formed(&THREE).await;
         power_off(&world, "n1").await;
@@ -25,7 +25,7 @@ async fn the_founder_is_replaced_by_a_machine_of_the_same_name() {
         }
         done(&engine, &operation).await;
         assert_eq!(voters(&world), THREE);
-        assert_eq!(cached_cluster(&engine), ["n1", "n2", "n3", "lb"]);
+        assert_eq!(desired_nodes(&engine), ["n1", "n2", "n3", "lb"]);
         let state = world.state();
         assert_eq!(state.nodes["n1"].identity, "new");
         assert_eq!(state.revoked.len(), usize::from(!enrolled_before));
@@ -37,16 +37,16 @@ async fn the_founder_is_replaced_by_a_machine_of_the_same_name() {
     }
 }
 
-/// Said to be dead, then mended: what it remembers of its membership is of no use to the next one.
+/// The machine is declared dead and then repaired. Its old etcd data must not be reused.
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_comes_back_as_it_was_is_reset_before_it_joins() {
+async fn a_machine_with_old_data_is_reset_before_it_joins() {
     let (world, _store, engine) = formed(&THREE).await;
-    let mut as_it_was = {
+    let mut old_state = {
         let mut state = world.state();
         let node = state.nodes.get_mut("n2").expect("node");
-        let as_it_was = std::mem::take(node);
-        node.identity.clone_from(&as_it_was.identity);
-        as_it_was
+        let old_state = std::mem::take(node);
+        node.identity.clone_from(&old_state.identity);
+        old_state
     };
     power_off(&world, "n2").await;
     let request = RemovalRequest {
@@ -56,9 +56,9 @@ async fn a_machine_that_comes_back_as_it_was_is_reset_before_it_joins() {
     let operation = begin(&engine, request).await;
     until("revoked", || world.state().revoked == ["n2"]).await;
     let before = world.state().done.len();
-    as_it_was.identity = "new".to_owned();
-    as_it_was.etcd_started = false;
-    world.state().nodes.insert("n2".to_owned(), as_it_was);
+    old_state.identity = "new".to_owned();
+    old_state.etcd_started = false;
+    world.state().nodes.insert("n2".to_owned(), old_state);
     done(&engine, &operation).await;
     assert_eq!(voters(&world), THREE);
     let orders = orders(&world, before);
@@ -69,7 +69,7 @@ async fn a_machine_that_comes_back_as_it_was_is_reset_before_it_joins() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_newcomer_joins_before_a_living_one_goes_and_after_a_dead_one() {
+async fn a_replacement_joins_first_unless_the_old_node_is_dead() {
     for dead in [false, true] {
         let (world, _store, engine) = formed(&THREE).await;
         if dead {
@@ -81,7 +81,7 @@ async fn a_newcomer_joins_before_a_living_one_goes_and_after_a_dead_one() {
             ..replacement("n1", "n4", "10.0.0.4")
         };
         let plan = engine
-            .plan_removal(WHO, request.clone())
+            .plan_removal(CALLER, request.clone())
             .await
             .expect("plan");
         assert!(
@@ -102,7 +102,7 @@ async fn a_newcomer_joins_before_a_living_one_goes_and_after_a_dead_one() {
         done(&engine, &operation).await;
         assert_eq!(voters(&world), ["n2", "n3", "n4"]);
         assert_eq!(
-            cached_cluster(&engine),
+            desired_nodes(&engine),
             ["n4", "n2", "n3", "lb"],
             "in its place"
         );
@@ -116,7 +116,7 @@ async fn a_newcomer_joins_before_a_living_one_goes_and_after_a_dead_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replacement_that_failed_half_way_goes_on_by_the_same_command() {
+async fn the_same_command_resumes_a_failed_replacement() {
     let (world, _store, engine) = formed(&THREE).await;
     power_off(&world, "n1").await;
     let request = RemovalRequest {
@@ -131,21 +131,24 @@ async fn a_replacement_that_failed_half_way_goes_on_by_the_same_command() {
 
     world.state().nodes.get_mut("n4").expect("n4").unfit = false;
     let elsewhere = engine
-        .remove_node(WHO, replacement("n1", "n4", "10.0.0.5"))
+        .remove_node(CALLER, replacement("n1", "n4", "10.0.0.5"))
         .await;
-    assert_eq!(elsewhere.expect_err("it has one").code, "invalid-address");
+    assert_eq!(
+        elsewhere.expect_err("a different address").code,
+        "invalid-address"
+    );
     let operation = begin(&engine, request.clone()).await;
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n2", "n3", "n4"]);
     power_off(&world, "n4").await;
-    let again = engine.remove_node(WHO, request).await;
+    let again = engine.remove_node(CALLER, request).await;
     assert_eq!(again.expect_err("it is done").code, "not-found-node");
     engine.stop();
 }
 
-/// The new one does not reach a peer that boots, and looks again: what was found on the old one is nothing to it.
+/// The replacement retries its preflight checks while a peer boots, and the old node's findings must not fail it.
 #[tokio::test(start_paused = true)]
-async fn a_worker_that_was_unfit_is_replaced() {
+async fn a_worker_that_failed_preflight_is_replaced() {
     let world = World::new(&["n1", "n2", "n3"]);
     world.state().kubernetes = true;
     let engine = start(&world, &Arc::new(Store::in_memory()));
@@ -164,7 +167,7 @@ async fn a_worker_that_was_unfit_is_replaced() {
     world.state().nodes.get_mut("n3").expect("n3").peer_away = 1;
     let operation = begin(&engine, replacement("n2", "n3", "10.0.0.3")).await;
     done(&engine, &operation).await;
-    assert_eq!(cached_cluster(&engine), ["n1", "n3"]);
+    assert_eq!(desired_nodes(&engine), ["n1", "n3"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -180,20 +183,20 @@ async fn the_only_member_is_replaced() {
     assert_eq!(voters(&world), ["n2"]);
 }
 
-/// Killed after every order in turn, started anew on the same store.
+/// Kills the engine after each order in turn, and restarts it on the same store.
 #[tokio::test(start_paused = true)]
-async fn a_killed_engine_ends_the_removal() {
+async fn a_restarted_engine_completes_the_replacement() {
     for kill_after in 0..14 {
         let (world, store, engine) = formed(&THREE).await;
         world.enroll("n4", "n4");
         let before = world.state().done.len();
         let request = replacement("n1", "n4", "10.0.0.4");
         let operation = begin(&engine, request).await;
-        let over = || {
+        let finished = || {
             let record = engine.shared.operation(&operation).expect("store");
             record.is_some_and(|record| record.finished_ms != 0)
         };
-        while world.state().done.len() < before + kill_after && !over() {
+        while world.state().done.len() < before + kill_after && !finished() {
             tokio::time::sleep(TICK).await;
         }
         engine.stop();
@@ -206,7 +209,7 @@ async fn a_killed_engine_ends_the_removal() {
         done(&engine, &operation).await;
         assert_eq!(voters(&world), ["n2", "n3", "n4"], "{kill_after}");
         assert_eq!(
-            cached_cluster(&engine),
+            desired_nodes(&engine),
             ["n4", "n2", "n3", "lb"],
             "{kill_after}"
         );

@@ -1,4 +1,4 @@
-//! Another voter dies between the stop of a member that leaves and its removal.
+//! Another voter dies after the member being removed has stopped, but before it is removed from etcd.
 
 use super::*;
 use crate::engine::tests::done;
@@ -6,7 +6,7 @@ use crate::engine::tests::done;
 const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
 #[tokio::test(start_paused = true)]
-async fn it_is_started_again_and_the_dead_one_can_go_first() {
+async fn the_stopped_member_restarts_so_that_the_dead_one_can_be_removed() {
     for has_failed in [false, true] {
         let (world, _store, engine) = formed(&FOUR).await;
         let runs = || world.state().nodes["n4"].etcd_started;
@@ -20,11 +20,11 @@ async fn it_is_started_again_and_the_dead_one_can_go_first() {
         assert!(runs(), "two of four voters are no quorum");
         world.state().refused.clear();
 
-        // Unless it has ended by itself.
+        // The operation may have ended already.
         let cancel = CancelOperationRequest {
             id: operation.clone(),
         };
-        let _ = engine.cancel_operation(WHO, cancel).await;
+        let _ = engine.cancel_operation(CALLER, cancel).await;
         end(&engine, &operation).await;
         let dead = RemovalRequest {
             dead: true,
