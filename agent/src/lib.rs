@@ -40,4 +40,3 @@ pub mod runner;
 pub mod state;
 #[cfg(test)]
 mod testing;
-

@@ -10,8 +10,8 @@ mod receive;
 pub use architecture::suits;
 pub use closure::{Closure, closure, several_versions};
 pub use describe::describe;
-pub use receive::{Chunks, Upload};
 pub use quorate_proto::debian::version::compare as compare_versions;
+pub use receive::{Chunks, Upload};
 
 use crate::files::problem as file_problem;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};

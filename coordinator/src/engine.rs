@@ -40,4 +40,3 @@ mod tests;
 pub use api::Engine;
 pub use api::certificates::{in_state, of_coordinator};
 pub use state::records::COORDINATOR;
-

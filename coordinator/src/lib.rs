@@ -27,4 +27,3 @@ pub mod server;
 pub mod sessions;
 pub mod spec;
 pub mod store;
-

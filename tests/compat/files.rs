@@ -2,19 +2,20 @@
 
 use crate::release::{Backup, Release, contains, json, name, program, round_trip, run};
 use anyhow::{Context as _, Result, bail, ensure};
-use quorate::authority::{CertificateRecord, NodeRecord, TokenRecord, UserRecord};
+use quorate::auth::{CertificateRecord, NodeRecord, TokenRecord, UserRecord};
 use quorate::cli::Context;
-use quorate::engine::records::{
+use quorate::engine::state::desired;
+use quorate::engine::state::records::{
     ClusterRecord, FindingsRecord, OperationRecord, OrderRecord, SlotRecord,
 };
-use quorate::engine::wants;
 use quorate::store::{AuditRecord, Key};
-use quorate_agent::inbox::Fence;
-use quorate_agent::isolation::terms::Terms;
-use quorate_agent::journal::{self, Journal};
-use quorate_agent::marks;
+use quorate_agent::daemon::status::Status;
+use quorate_agent::isolation::record::Terms;
 use quorate_agent::paths::Paths;
-use quorate_agent::status::Status;
+use quorate_agent::state::fence::Fence;
+use quorate_agent::state::journal;
+use quorate_agent::state::journal::Journal;
+use quorate_agent::state::markers;
 use quorate_proto::v1::{ArtifactRef, ConfigureLoadBalancer, SnapshotInfo};
 use serde_json::{Value, from_value, json, to_value};
 use std::fs;
@@ -105,7 +106,7 @@ fn agents_read_their_journal_and_markers() -> Result<()> {
             let entry = to_value(journal::read(&paths, &name(&file))?)?;
             contains(&json(&file)?, &entry).with_context(|| file.display().to_string())?;
         }
-        let markers = to_value(marks::load(&paths)?)?;
+        let markers = to_value(markers::load(&paths)?)?;
         contains(&json(&state.join("marks.json"))?, &markers)?;
         let opened = Journal::open(&paths)?;
         ensure!(opened.problems.is_empty(), "{:?}", opened.problems);
@@ -143,7 +144,7 @@ fn digests_match_the_markers() -> Result<()> {
     let mut all = json!({});
     for key in ["cluster/prod", "cluster/kube"] {
         let record: ClusterRecord = from_value(records[key].clone())?;
-        let desired = wants::intent(&record);
+        let desired = desired::intent(&record);
         all[key] = to_value(&desired.manifests)?;
         for node in desired.nodes.iter() {
             all[&node.name.0] = json!({
@@ -151,8 +152,8 @@ fn digests_match_the_markers() -> Result<()> {
                 "install": node.wants.install,
                 "images": node.wants.images,
                 "configure": node.wants.configure,
-                "once": wants::once(&record, &node.name),
-                "prepared": wants::prepared(&record, &node.name),
+                "once": desired::once(&record, &node.name),
+                "prepared": desired::prepared(&record, &node.name),
             });
         }
     }
@@ -179,7 +180,7 @@ fn digests_match_the_markers() -> Result<()> {
     let mut balancer: ConfigureLoadBalancer = from_value(order("lb", "ConfigureLoadBalancer")?)?;
     balancer.digest.clear();
     let markers = json(&state("lb").join("marks.json"))?;
-    ensure!(markers["load_balancer"] == wants::digest(&balancer).0);
+    ensure!(markers["load_balancer"] == desired::digest(&balancer).0);
 
     contains(&json(&release.path("kubeadm-digests.json"))?, &all)
 }

@@ -175,7 +175,10 @@ fn with_a_dead_member(fixture: &Fixture, access: &Access, dead: &Host) -> Result
         },
     )?;
     fleet.wait_health(CLUSTER, "degraded", NOTICED)?;
-    let failing = ["connections through the endpoint failed", "forwards to an unhealthy server"];
+    let failing = [
+        "connections through the endpoint failed",
+        "forwards to an unhealthy server",
+    ];
     fixture.refused(access, &MEMBERS[..2], UNCHECKED, &failing)?;
     dead.boot()?;
     fleet.wait_health(CLUSTER, "healthy", NOTICED).map(drop)

@@ -107,7 +107,7 @@ fn ensure_intact(fleet: &Fleet, endpoint: &str, value: &str) -> Result<()> {
 
 fn stop(fleet: &Fleet) -> Result<()> {
     let plan = fleet.quorate(&["cluster", "stop", "prod", "--dry-run"])?;
-    ensure!(plan.contains("etcd is saved first"), "{plan}");
+    ensure!(plan.contains("an etcd snapshot is saved"), "{plan}");
     let stopped = fleet.quorate_output(&["cluster", "stop", "prod", "--yes"], FORM)?;
     ensure!(stopped.success(), "{stopped:?}\n{}", fleet.journals());
     let list = fleet.json(&["snapshot", "list"])?;
@@ -115,7 +115,7 @@ fn stop(fleet: &Fleet) -> Result<()> {
     ensure!(saved >= 2, "no snapshot was taken before the stop: {list}");
     let refused = fleet.quorate_output(&["node", "remove", "n3", "--yes"], SOON)?;
     ensure!(
-        refused.status == 5 && refused.stderr.contains("the cluster is stopped since"),
+        refused.status == 5 && refused.stderr.contains("the cluster is stopped (since"),
         "{refused:?}"
     );
     says_stopped(fleet)

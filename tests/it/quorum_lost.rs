@@ -75,7 +75,7 @@ fn no_member_is_removed(fleet: &Fleet) -> Result<()> {
             let output = fleet.quorate_output(&remove, SOON)?;
             let printed = format!("{}{}", output.stdout, output.stderr);
             ensure!(!output.success(), "it was removed: {printed}");
-            let numbers = printed.contains("1 of 3 voters answer; 2 have to agree");
+            let numbers = printed.contains("1 of 3 voters respond; 2 are needed");
             Ok((output.status == QUORUM && numbers).then_some(()))
         },
     )

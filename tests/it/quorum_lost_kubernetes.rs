@@ -94,7 +94,7 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     done(n1, &["create", "configmap", "late"])?;
     let words = format!("--snapshot {id} --from-member n1");
     let plan = ready(&fleet, &["--snapshot", &id, "--from-member", "n1"])?;
-    ensure!(plan.contains("has its quorum"), "{plan}");
+    ensure!(plan.contains("has quorum"), "{plan}");
     // The recovery must stop n2's etcd even without a kubelet.
     fleet.node("n2")?.ok(["systemctl", "stop", "kubelet"])?;
     recovered(&fleet, &words)?;

@@ -20,7 +20,6 @@ pub mod presence;
 mod report;
 pub(crate) mod usage;
 
-pub use cluster_state as world; // TEMP
 pub use cluster_state::World;
 pub use coordinator::Coordinator;
 pub use durations::Durations;

@@ -172,7 +172,10 @@ mod tests {
         assert!(!dead.running && !dead.linearizable);
         let problem = dead.problem.unwrap();
         assert_eq!(problem.code, "etcd-unreachable");
-        assert_eq!(problem.cause, "etcd is not running at that address", "{problem}");
+        assert_eq!(
+            problem.cause, "etcd is not running at that address",
+            "{problem}"
+        );
         assert!(since.elapsed() < Duration::from_secs(10));
     }
 

@@ -16,7 +16,6 @@ use crate::context::Context;
 use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
 use std::net::IpAddr;
 
-
 /// Returns the order's cluster, node and IP address. etcd cannot listen on a host name.
 fn subject(context: &Context) -> Result<(&ClusterConfig, &NodeConfig, IpAddr), Problem> {
     let (cluster, node) = (context.cluster()?, context.node()?);

@@ -42,4 +42,3 @@ pub mod safety;
 
 #[cfg(test)]
 mod testing;
-

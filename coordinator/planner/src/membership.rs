@@ -8,9 +8,7 @@ pub mod reason;
 pub mod removal;
 pub mod restart;
 
-use crate::model::{
-    Change, ChangeKind, Context, Facts, Intent, Membership, NodeName, StepKind, Time, WaitingOn,
-};
+use crate::model::{Change, ChangeKind, Context, Facts, Intent, Membership, Time, WaitingOn};
 
 /// The next membership decision when no operation requests a change.
 pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Membership {

@@ -3,11 +3,10 @@
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::health;
 use crate::model::{
-    ChangeKind, Facts, Intent, Membership, NodeIntent, NodeName, StepKind, Time, WaitingOn,
+    ChangeKind, Facts, Intent, Membership, NodeIntent, NodeName, Phase, StepKind, Time, WaitingOn,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Progress {

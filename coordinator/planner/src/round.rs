@@ -11,13 +11,12 @@ use crate::controllers::{
 use crate::health;
 use crate::membership::{self, bootstrap};
 use crate::model::{
-    Context, Decision, Facts, Intent, Membership, NodeName, Phase, SideStep, StepKind, Time,
-    Trouble,
+    Context, Decision, Facts, Intent, Membership, NodeName, Outcome, Phase, SideStep, StepKind,
+    Time, Trouble,
 };
 use crate::operations::{self, Operation, Planned};
 use crate::progress::{self, Progress};
 use std::collections::{BTreeMap, BTreeSet};
-
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Round {

@@ -4,7 +4,7 @@ use super::{Backup, check};
 use crate::auth::{Files, TokenRecord};
 use crate::cli::context::Context;
 use crate::clock;
-use crate::engine::records::{
+use crate::engine::state::records::{
     ClusterRecord, IsolationRecord, OperationRecord, OperationState, SlotRecord,
 };
 use crate::epoch::{machine, restored_key, superseded_key};
@@ -12,9 +12,7 @@ use crate::files::{make_folder, problem, write_atomic};
 use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admin};
 use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
-use quorate_planner::facts::ChangeKind;
-use quorate_planner::model::ActiveOperation;
-use quorate_planner::shutdown::Wanted;
+use quorate_planner::model::{ActiveOperation, ChangeKind, Wanted};
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::path::{Path, PathBuf};
 

@@ -8,12 +8,13 @@ use crate::engine::agents::{AgentState, Agents};
 use crate::engine::events::operation::OperationEvents;
 use crate::engine::events::status::StatusEvents;
 use crate::engine::mutex::lock;
+use crate::engine::state::artifacts::ArtifactChoice;
 use crate::engine::state::cache::{CachedCluster, ClusterCache};
 use crate::engine::state::node_index::{Homes, NodeIndex};
 use crate::engine::state::{
     ClusterRecord, OperationRecord, OrderRecord, SlotRecord, stored, unknown_cluster,
 };
-use crate::meters::METERS;
+use crate::instruments::INSTRUMENTS;
 use crate::store::{Entry, Key, Kind, Prefix, Revision, Store, Transaction};
 use inbox::LoopEvent;
 use per_cluster::PerCluster;
@@ -302,7 +303,7 @@ impl Shared {
 
     pub fn deliver(&self, node: &str, order: Order, sealed: Vec<u8>) -> Result<(), Problem> {
         let id = order.id.clone();
-        METERS.order_sent(&id);
+        INSTRUMENTS.order_sent(&id);
         let delivery = Delivery {
             order: Some(order),
             sealed,
@@ -310,7 +311,7 @@ impl Shared {
         let message = coordinator_message::Message::Delivery(Box::new(delivery));
         let sent = self.send(node, message);
         if sent.is_err() {
-            METERS.order_kept(&id);
+            INSTRUMENTS.order_kept(&id);
         }
         sent
     }

@@ -279,7 +279,7 @@ async fn refusals_name_the_numbers() {
         .await
         .expect_err("n2 is away");
     assert_eq!(refused.code, "refused-unreachable");
-    let numbers = "of 2 voters 2 must be healthy";
+    let numbers = "2 voters need 2 healthy ones";
     assert!(refused.cause.contains(numbers), "{refused}");
 
     world.state().nodes.get_mut("n2").expect("n2").alive = true;

@@ -1,7 +1,7 @@
 //! Collects metrics from in-memory state. The number of series depends on the number of clusters, not of nodes.
 
 use super::process;
-use crate::engine::homes::Homes;
+use crate::engine::state::node_index::Homes;
 use crate::instruments::INSTRUMENTS;
 use crate::serve::VERSION;
 use crate::server::Components;

@@ -3,7 +3,8 @@
 use super::FieldError;
 use super::duration::seconds_in;
 use super::file::{ClusterFile, DeadPolicy, DistributionField, Role};
-use quorate_planner::dead::{AFTER_FENCED_MS, DeadNodes, Policy};
+use quorate_planner::controllers::dead::AFTER_FENCED_MS;
+use quorate_planner::model::{DeadNodes, Policy};
 use std::ops::RangeInclusive;
 
 /// A kubelet renews its lease every 10 s, so a shorter time would mistake one late renewal for a dead node. After five minutes Kubernetes

@@ -1,9 +1,8 @@
 //! The `orphans` section: when something that belongs to no node in the file is cleaned up.
 
-use super::FieldError;
 use super::duration::seconds_in;
-use super::file;
-use quorate_planner::orphans::AFTER_MS;
+use super::{FieldError, file};
+use quorate_planner::membership::orphans::AFTER_MS;
 use std::ops::RangeInclusive;
 
 /// A shorter time could remove a member that is about to be started. A much longer one is useless.

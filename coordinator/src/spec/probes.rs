@@ -2,7 +2,7 @@
 
 use super::FieldError;
 use super::duration::seconds_in;
-use quorate_planner::facts::MAX_PROBES;
+use quorate_planner::model::MAX_PROBES;
 use std::ops::RangeInclusive;
 
 /// The engine's pause between two probes.

@@ -8,19 +8,12 @@ mod nodes;
 #[cfg(test)]
 mod tests;
 
-use super::FieldError;
-use super::addon_subnets;
-use super::address;
-use super::dead_nodes;
 use super::file::{self, ClusterFile, DistributionField, Mode};
-use super::images;
 use super::kubeadm::Findings;
-use super::orphans;
-use super::probes;
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
-use quorate_planner::dead::DeadNodes;
-use quorate_planner::named::{Has, Named};
+use super::{FieldError, addon_subnets, address, dead_nodes, images, orphans, probes};
+use quorate_planner::model::{DeadNodes, Has, Named};
 use quorate_proto::v1::{
     AptSource, ClusterConfig, ContainerdConfig, Distribution, Manifest, NodeConfig, Problem,
 };

@@ -1,8 +1,8 @@
 //! Detects new orders by reading the agents' journals from their disks, without involving quorate.
 
 use crate::lab::Host;
-use quorate_agent::journal;
 use quorate_agent::paths::Paths;
+use quorate_agent::state::journal;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 

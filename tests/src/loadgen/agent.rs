@@ -4,11 +4,12 @@ use super::cluster_state::World;
 use super::durations::OBSERVING;
 use super::presence::Presence;
 use prost::Message;
-use quorate_agent::inbox::{self, Decision, Fence};
-use quorate_agent::journal::{Entry, State};
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::link::{Handler, LinkState};
-use quorate_agent::runner::{IN_PLACE_AT_ONCE, IN_PLACE_QUEUE, UNIT_QUEUE};
+use quorate_agent::runner::admission::Decision;
+use quorate_agent::runner::{IN_PLACE_AT_ONCE, IN_PLACE_QUEUE, UNIT_QUEUE, admission};
+use quorate_agent::state::fence::Fence;
+use quorate_agent::state::journal::{Entry, State};
 use quorate_proto::v1::{
     Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus, Pace,
     Problem, Welcome,
@@ -69,7 +70,7 @@ impl Agent {
 
     fn receive(&self, order: Order, sealed: &[u8]) -> Result<(), Problem> {
         let mut journal = self.journal();
-        match inbox::decide(
+        match admission::decide(
             journal.entries.get(&order.id).map(Box::as_ref),
             &order,
             &journal.fence,

@@ -3,7 +3,7 @@
 use super::arrivals::Arrivals;
 use super::durations::Durations;
 use super::report;
-use quorate_agent::journal::now_ms;
+use quorate_agent::host::clock::now_ms;
 use quorate_model::Model;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{JoinMaterial, NodeReport, Order, OrderResult, Pace};

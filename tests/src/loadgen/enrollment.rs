@@ -3,8 +3,8 @@
 use super::fleet::{Fleet, Node};
 use super::operator::Operator;
 use anyhow::Result;
-use quorate_agent::enroll;
-use quorate_agent::identity::AgentIdentity;
+use quorate_agent::link::enroll;
+use quorate_agent::state::identity::AgentIdentity;
 use quorate_pki::KeyRequest;
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::EnrollResponse;

@@ -6,12 +6,13 @@ use super::host::Machine;
 use super::network::{InFlight, Reader};
 use super::orders::Worker;
 use super::state::World;
-use quorate_agent::journal::{self, Entry, State as Recorded};
 use quorate_agent::link::Handler;
 use quorate_agent::link::backoff::{Backoff, Ended};
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::paths::Paths;
 use quorate_agent::runner::{Ending, Job, Launcher, Runner, Settings, sealed};
+use quorate_agent::state::journal;
+use quorate_agent::state::journal::{Entry, State as Recorded};
 use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS};
 use quorate_proto::v1::agent_message::Message as Ours;
 use quorate_proto::v1::coordinator_message::Message as Theirs;
@@ -122,7 +123,8 @@ fn backdate_journal(process: &Process) {
         let (Some(came), Ok(Some(mut entry))) = (came, journal::read(&process.paths, &id)) else {
             continue;
         };
-        entry.at = journal::now_ms() - i64::try_from(now - came).unwrap_or_default();
+        entry.at =
+            quorate_agent::host::clock::now_ms() - i64::try_from(now - came).unwrap_or_default();
         let file = journal::path_of(&process.paths.journal(), &id);
         if let Ok(bytes) = serde_json::to_vec(&entry) {
             let _ = std::fs::write(file, bytes);

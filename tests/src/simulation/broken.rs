@@ -2,13 +2,13 @@
 //! its steps: the product has no switch for this.
 
 use quorate::engine::shared::Decide;
-use quorate_planner::dead::{self, Dead};
-use quorate_planner::facts::{Change, ChangeKind, Facts, MemberList};
-use quorate_planner::intent::Intent;
-use quorate_planner::membership::{self, is_membership};
+use quorate_planner::controllers::dead;
+use quorate_planner::controllers::dead::Dead;
+use quorate_planner::membership::{self};
+use quorate_planner::model::{
+    Change, ChangeKind, Facts, Intent, MemberList, Membership, MembershipStep, Time,
+};
 use quorate_planner::round::{self, Round};
-use quorate_planner::step::{Membership, MembershipStep};
-use quorate_planner::time::Time;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,9 @@ fn without_serialization(facts: &Facts, intent: &Intent, now: Time) -> Round {
     };
     let mut blind = facts.clone();
     blind.change = None;
-    blind.running.retain(|run| !is_membership(run.kind));
+    blind
+        .running
+        .retain(|run| !run.kind.properties().changes_membership);
     if let MemberList::Known(members) = &mut blind.etcd.list {
         members.retain(|member| !member.learner);
     }

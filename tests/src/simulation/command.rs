@@ -4,13 +4,12 @@ use super::coverage::Coverage;
 use super::pods;
 use super::schedule::{self, Options, Report};
 use anyhow::{Context, Result, ensure};
-use quorate_planner::dead;
+use quorate_planner::controllers::dead;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The number of failures that are printed.

@@ -3,8 +3,8 @@
 use super::checks::{RunningChange, membership_subject};
 use super::state::World;
 use super::{membership, storage};
-use quorate_agent::orders::etcd::data::{self, Decision};
-use quorate_agent::orders::etcd::environment;
+use quorate_agent::etcd::standalone::data::Decision;
+use quorate_agent::etcd::standalone::{data, environment};
 use quorate_model::node::Start;
 use quorate_model::{Condition, Effect, Execution, Step};
 use quorate_proto::limits::EPOCH_TENURE_SHIFT;

@@ -23,7 +23,7 @@ use checks::Truth;
 use coordinator::{Coordinator, Decide};
 use faults::Faults;
 use machine::Machine;
-use quorate_planner::quorum;
+use quorate_planner::safety::quorum;
 
 const CONTROL_PLANES: usize = 3;
 const WORKERS: usize = 2;
@@ -65,7 +65,7 @@ struct World {
     faults: Faults,
 }
 
-/// `decide` is the planner's [`quorate_planner::dead::next`], or a variant that lacks a rule.
+/// `decide` is the planner's [`quorate_planner::controllers::dead::next`], or a variant that lacks a rule.
 pub fn run(seed: u64, decide: Decide, keep_trace: bool) -> Result<Report> {
     let mut world = World::new(seed, decide, keep_trace)?;
     let violation = loop {

@@ -6,7 +6,7 @@ use super::command::{run_all, scratch};
 use super::goals::{Goal, NodeState};
 use super::pods;
 use super::schedule::{Options, run};
-use quorate_planner::dead;
+use quorate_planner::controllers::dead;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{AddMember, Order};
 use ulid::Ulid;

@@ -1,9 +1,9 @@
 //! Implements [`Agents`] with the real sessions of this process.
 
 use super::{AgentEvent, AgentState, Agents};
-use crate::authority::Authority;
+use crate::auth::Auth;
 use crate::engine::clock::ms_of;
-use crate::meters::METERS;
+use crate::instruments::INSTRUMENTS;
 use crate::sessions::{Event, NodeView, Sessions};
 use crate::store::{Kind, Prefix, Store};
 use quorate_proto::v1::{CoordinatorMessage, OrderDone, Problem};
@@ -13,11 +13,11 @@ use std::time::Instant;
 pub struct Bridge {
     sessions: Arc<Sessions>,
     store: Arc<Store>,
-    authority: Arc<Authority>,
+    authority: Arc<Auth>,
 }
 
 impl Bridge {
-    pub fn new(sessions: Arc<Sessions>, store: Arc<Store>, authority: Arc<Authority>) -> Self {
+    pub fn new(sessions: Arc<Sessions>, store: Arc<Store>, authority: Arc<Auth>) -> Self {
         Bridge {
             sessions,
             store,
@@ -122,7 +122,7 @@ impl From<Event> for AgentEvent {
                 at,
                 share,
             } => {
-                METERS.order_done(&result.id);
+                INSTRUMENTS.order_done(&result.id);
                 let done = OrderDone {
                     result: Some(*result),
                     sealed: sealed.0.to_vec(),

@@ -1,11 +1,11 @@
 //! Lists the certificates of every node for `quorate certificates`.
 
-use crate::authority::{AGENT_VALIDITY, NodeRecord};
+use crate::auth::{AGENT_VALIDITY, NodeRecord};
 use crate::engine::agents::AgentState;
 use crate::engine::observe::certificates::{AGENT, judge};
 use crate::engine::shared::Shared;
 use crate::engine::state::{COORDINATOR, ClusterRecord};
-use crate::pages;
+use crate::pagination;
 use crate::store::Key;
 use quorate_proto::v1::{
     CertificateInfo, NodeCertificate, Problem, ShowCertificatesRequest, ShowCertificatesResponse,
@@ -16,8 +16,8 @@ pub fn show(
     request: &ShowCertificatesRequest,
 ) -> Result<ShowCertificatesResponse, Problem> {
     let records = shared.clusters_named(&request.cluster)?;
-    let after = pages::place(&request.page_token);
-    let size = pages::size(request.page_size, pages::CERTIFICATES);
+    let after = pagination::place(&request.page_token);
+    let size = pagination::size(request.page_size, pagination::CERTIFICATES);
     let now = i64::try_from(shared.now_ms() / 1_000).unwrap_or(i64::MAX);
     let mut certificates = Vec::new();
     let mut last = String::new();
@@ -29,7 +29,8 @@ pub fn show(
             .map(|it| &*it.config.name)
             .collect();
         names.sort_unstable();
-        names.retain(|name| (&*record.name, *name) > after && pages::fits(&request.node, name));
+        names
+            .retain(|name| (&*record.name, *name) > after && pagination::fits(&request.node, name));
         for name in names {
             if certificates.len() >= size {
                 return Ok(ShowCertificatesResponse {
@@ -47,7 +48,7 @@ pub fn show(
                     .into_iter()
                     .filter(|certificate| in_state(&request.state, certificate)),
             );
-            last = pages::token(&record.name, name);
+            last = pagination::token(&record.name, name);
         }
     }
     Ok(ShowCertificatesResponse {

@@ -7,14 +7,14 @@ mod orphans;
 #[cfg(test)]
 mod tests;
 
-use crate::authority::NodeRecord;
+use crate::auth::NodeRecord;
 use crate::engine::agents::AgentState;
 use crate::engine::observe::certificates::summary;
 use crate::engine::observe::{FRESH_AT_REST_MS, components, facts_from, pace};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, unknown_cluster};
-use crate::pages;
+use crate::pagination;
 use crate::store::{Key, Kind, Prefix};
 use cache::{Parts, StatusCache};
 
@@ -37,15 +37,15 @@ pub async fn status(
     cache: &StatusCache,
     request: &StatusRequest,
 ) -> Result<StatusResponse, Problem> {
-    let (at, offset) = pages::place(&request.page_token);
-    let mut remaining = pages::size(request.page_size, pages::STATUS_NODES);
+    let (at, offset) = pagination::place(&request.page_token);
+    let mut remaining = pagination::size(request.page_size, pagination::STATUS_NODES);
     let mut answer = coordinator(shared);
     for name in names(shared, &request.cluster)? {
         if name.as_str() < at {
             continue;
         }
         if remaining == 0 {
-            answer.next_page_token = pages::token(&name, "0");
+            answer.next_page_token = pagination::token(&name, "0");
             break;
         }
         // Yield so that other requests are served while many clusters are listed.
@@ -67,7 +67,7 @@ pub async fn status(
             ..cluster.clone()
         });
         if more {
-            answer.next_page_token = pages::token(&name, &(offset + remaining).to_string());
+            answer.next_page_token = pagination::token(&name, &(offset + remaining).to_string());
             break;
         }
         remaining -= answer.clusters.last().map_or(0, |it| it.nodes.len());

@@ -2,7 +2,7 @@
 //! two snapshots.
 
 use crate::engine::mutex::lock;
-use crate::pages;
+use crate::pagination;
 use crate::store::Revision;
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus, Problem, StatusEvent};
 use std::collections::{BTreeMap, HashMap};
@@ -135,7 +135,7 @@ pub fn difference(
         nodes: nodes.to_vec(),
         ..StatusEvent::default()
     };
-    let mut parts = nodes.chunks(pages::STATUS_NODES);
+    let mut parts = nodes.chunks(pagination::STATUS_NODES);
     let first = StatusEvent {
         status: rest,
         gone,

@@ -10,7 +10,7 @@ use super::view::{StoredView, View};
 use crate::engine::shared::Shared;
 use crate::engine::shared::timers::Timers;
 use crate::engine::state::{FindingsRecord, OperationKind, OperationRecord, OrderRecord, stored};
-use crate::store::{Entry, Held, Key, Kind};
+use crate::store::{Entry, Key, Kind, RecordCache};
 use quorate_planner::model::{NodeName, Running, StepKind, Trouble};
 use quorate_proto::v1::{OrderResult, Problem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +19,8 @@ use std::sync::Arc;
 pub struct Observer {
     cluster: String,
     operation: Option<Entry<OperationRecord>>,
-    pub orders: Held<OrderRecord>,
-    findings: Held<FindingsRecord>,
+    pub orders: RecordCache<OrderRecord>,
+    findings: RecordCache<FindingsRecord>,
     tracker: Tracker,
     /// When the last order of each node ended.
     ended: BTreeMap<String, Ended>,
@@ -41,8 +41,8 @@ impl Observer {
         Observer {
             cluster: cluster.to_owned(),
             operation: None,
-            orders: Held::new(Kind::Order, &[cluster]),
-            findings: Held::new(Kind::Finding, &[cluster]),
+            orders: RecordCache::new(Kind::Order, &[cluster]),
+            findings: RecordCache::new(Kind::Finding, &[cluster]),
             tracker: Tracker::default(),
             ended: BTreeMap::new(),
             membership_ended_ms: 0,

@@ -123,7 +123,7 @@ mod tests {
 
     /// A desired state with one member, n0, and `workers` workers.
     fn intent(workers: usize) -> Intent {
-        use quorate_planner::intent::{Digest, NodeName, Wants};
+        use quorate_planner::model::{Digest, NodeName, Wants};
         let node = |n: usize| NodeIntent {
             name: NodeName(format!("n{n}")),
             address: String::new(),

@@ -9,7 +9,7 @@ use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::{Fetched, LoopEvent};
 use crate::engine::state::ClusterRecord;
-use crate::meters::METERS;
+use crate::instruments::INSTRUMENTS;
 use quorate_planner::controllers::dead;
 use quorate_planner::model::Time;
 use quorate_proto::limits::{REPORT_AT_REST_MS, REPORT_AT_WORK_MS};
@@ -90,7 +90,7 @@ impl ClusterLoop {
             if let Err(problem) = Box::pin(self.reconciler.reconcile()).await {
                 tracing::error!(cluster = %self.reconciler.cx.cluster, "round failed: {problem}");
             }
-            METERS.round(started.elapsed());
+            INSTRUMENTS.round(started.elapsed());
             let cx = &self.reconciler.cx;
             cx.shared.status_events.moved(&cx.cluster);
             if cx.shared.retire(&cx.cluster) {

@@ -2,10 +2,10 @@
 
 use super::harness::*;
 use crate::backup::{self, Restoring, restore};
-use crate::engine::records::{ClusterRecord, OperationRecord, OrderRecord};
+use crate::engine::state::records::{ClusterRecord, OperationRecord, OrderRecord};
 use crate::store::{Key, Kind, Prefix, Transaction};
 use quorate_pki::KeyRequest;
-use quorate_planner::step::StepKind;
+use quorate_planner::model::StepKind;
 use quorate_proto::limits::EPOCH_TENURE_SHIFT;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::*;

@@ -1,7 +1,7 @@
 //! Lists and revokes nodes.
 
 use crate::auth::NodeRecord;
-use crate::engine::homes::Home;
+use crate::engine::state::node_index::Home;
 use crate::pagination;
 use crate::server::Components;
 use crate::sessions::NodeView;

@@ -4,9 +4,9 @@
 use super::report::{Pace, Simulated};
 use super::timeline::Timeline;
 use crate::loadgen::cluster::{self};
+use crate::loadgen::cluster_state::{Place, Span};
 use crate::loadgen::fleet::Node;
 use crate::loadgen::operator::Operator;
-use crate::loadgen::world::{Place, Span};
 use crate::loadgen::{Durations, Fleet};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;

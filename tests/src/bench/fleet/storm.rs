@@ -7,7 +7,7 @@ use super::orders::Signer;
 use super::report::{Report, Subject};
 use super::size::{Setup, each};
 use anyhow::{Result, ensure};
-use quorate_agent::identity::AgentIdentity;
+use quorate_agent::state::identity::AgentIdentity;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;

@@ -3,21 +3,20 @@
 use super::api::Api;
 use super::machine::{Clock, Machine};
 use super::orders::{Order, State};
-use super::report;
-use super::{CONTROL_PLANES, Run, WORKERS};
+use super::{CONTROL_PLANES, Run, WORKERS, report};
 use crate::simulation::goals::{address_of, name_of};
 use anyhow::{Result, anyhow};
 use quorate::engine::agents::AgentState;
+use quorate::engine::observe::tracker::Tracker;
 use quorate::engine::observe::{self, FRESH_AT_REST_MS, Sources};
-use quorate::engine::records::{ClusterRecord, IsolationRecord};
-use quorate::engine::tracker::Tracker;
-use quorate::engine::wants;
+use quorate::engine::state::desired;
+use quorate::engine::state::records::{ClusterRecord, IsolationRecord};
 use quorate::spec::resolve::resolve;
-use quorate_planner::dead::{self, Dead, Policy};
-use quorate_planner::facts::{Facts, OutOfService, Running};
-use quorate_planner::intent::{Intent, NodeName};
-use quorate_planner::step::{SideStep, StepKind};
-use quorate_planner::time::Time;
+use quorate_planner::controllers::dead;
+use quorate_planner::controllers::dead::Dead;
+use quorate_planner::model::{
+    Facts, Intent, NodeName, OutOfService, Policy, Running, SideStep, StepKind, Time,
+};
 use quorate_proto::v1::EtcdMember;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,7 +63,7 @@ impl Coordinator {
         let mut record: ClusterRecord = serde_json::from_value(json!({
             "id": "c", "name": "c", "revision": 1, "spec": spec, "founder": "n1", "dirty": [], "operation": null,
         }))?;
-        let intent = wants::intent(&record);
+        let intent = desired::intent(&record);
         record.isolation = IsolationRecord {
             fence_ms: dead::fence_ms(&intent).unwrap_or_default(),
             generation: 1,

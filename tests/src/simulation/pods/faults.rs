@@ -4,7 +4,7 @@ use super::Run;
 use super::api::Api;
 use super::coordinator::Coordinator;
 use super::machine::Machine;
-use quorate_planner::dead::Policy;
+use quorate_planner::model::Policy;
 
 const FIRST_MS: (u64, u64) = (15_000, 25_000);
 const PAUSE_MS: (u64, u64) = (500, 30_000);

@@ -2,7 +2,7 @@
 
 use super::Run;
 use super::api::Api;
-use quorate_planner::step::StepKind;
+use quorate_planner::model::StepKind;
 
 /// Some calls are slow, as they can be when machines are lost.
 const CALL_MS: (u64, u64) = (0, 300);

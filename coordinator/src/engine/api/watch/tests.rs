@@ -6,10 +6,9 @@ use crate::engine::events::status::WATCHERS;
 use crate::engine::testing::World;
 use crate::engine::tests::large_clusters::file;
 use crate::engine::tests::{apply, end, start};
-use crate::pages;
+use crate::pagination;
 use crate::store::{Key, Store, Transaction};
-use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
-use quorate_proto::v1::{StatusRequest, WatchStatusRequest};
+use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus, StatusRequest, WatchStatusRequest};
 use tokio_stream::StreamExt;
 
 fn node(n: usize, phase: &str) -> ClusterNodeStatus {
@@ -34,7 +33,7 @@ fn only_changed_nodes_are_sent() {
     let before = snapshot(all());
     let first = difference("c", &StatusSnapshot::default(), &before);
     let sizes: Vec<usize> = first.iter().map(|event| event.nodes.len()).collect();
-    assert_eq!(sizes, [pages::STATUS_NODES; 2]);
+    assert_eq!(sizes, [pagination::STATUS_NODES; 2]);
     assert!(first[0].status.is_some() && first[1].status.is_none());
     assert_eq!(difference("c", &before, &snapshot(all())), []);
     let mut now = all();

@@ -164,7 +164,7 @@ async fn connections_drain_before_the_member_stops() {
     let out = world.now_ms();
     until("stopped", || !world.state().nodes["n3"].etcd.runs()).await;
     let elapsed = world.now_ms() - out;
-    let least = quorate_planner::leaving::CONNECTIONS_END_MS;
+    let least = quorate_planner::rollout::CONNECTIONS_END_MS;
     assert!(elapsed >= least, "{elapsed} ms");
 }
 

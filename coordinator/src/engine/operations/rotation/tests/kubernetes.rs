@@ -101,7 +101,7 @@ async fn old_join_commands_are_listed_while_their_tokens_are_valid() {
     let lines: Vec<_> = lines
         .map(|it| (it.place.as_str(), it.state.as_str()))
         .collect();
-    assert_eq!(lines, [("join lines with the token before", "outside")]);
+    assert_eq!(lines, [("join commands with the token before", "outside")]);
 }
 
 #[tokio::test(start_paused = true)]
